@@ -28,8 +28,8 @@ use crate::plane::Plane;
 use crate::reporter::Reporter;
 use crate::session::{self, distinct};
 use crate::worker::Worker;
-use crate::{Attachments, Executor, Uplink};
-use crate::{choice, gossip, load, logs, tunnel};
+use crate::{Attachments, Executor, HostFacts, Uplink};
+use crate::{choice, gossip, load, logs, tunnel, underlay};
 
 const MANAGERS: &str = "managers.json";
 /// Max buffered events. The process handles them one by one. A missed role change is repeated in the next session.
@@ -60,6 +60,8 @@ pub struct AgentConfig {
     pub availability: Availability,
     /// Runs the containers.
     pub executor: Arc<dyn Executor>,
+    /// The host's key and network.
+    pub host: HostFacts,
 }
 
 /// An event that the agent's process must handle.
@@ -75,6 +77,8 @@ pub enum AgentEvent {
     Renew,
     /// The node was removed from the swarm.
     Removed,
+    /// The named machine runs as this node. The agent has stopped.
+    Duplicate(String),
 }
 
 pub(crate) struct AgentState {
@@ -177,7 +181,7 @@ pub struct Agent {
     pub(crate) reporter: Arc<Reporter>,
     join: JoinHandle<()>,
     /// Work beside the session, which ends with the agent.
-    background: [JoinHandle<()>; 5],
+    background: [JoinHandle<()>; 6],
 }
 
 impl Drop for Agent {
@@ -199,7 +203,7 @@ impl Agent {
         let (events, rx) = mpsc::channel(EVENTS);
         let (managers_to_save, changed_managers) = watch::channel(Vec::new());
         tokio::spawn(save_managers(files.clone(), changed_managers));
-        let description = Arc::new(Description::new(config.uplink.clone()));
+        let description = Arc::new(Description::new(config.uplink.clone(), config.host.clone()));
         let attachments = config.executor.attachments().unwrap_or_default();
         attachments.open(true);
         let advice = SessionAdvice { pace: config.pace, ..SessionAdvice::default() };
@@ -232,9 +236,10 @@ impl Agent {
         let measuring = tokio::spawn(load::follow(inner.loads.clone(), executor.clone(), clock));
         let counting = tokio::spawn(load::follow_ports(inner.ports.clone(), executor.clone()));
         let waking = tokio::spawn(load::follow_services(inner.services.clone(), executor));
+        let probing = tokio::spawn(underlay::run(inner.clone(), plane.clone()));
         let runtime = inner.config.executor.session_runtime().unwrap_or_else(Handle::current);
         let join = runtime.spawn(session::run(inner.clone(), worker));
-        (Self { inner, plane, reporter, join, background: [gossip, describing, measuring, counting, waking] }, rx)
+        (Self { inner, plane, reporter, join, background: [gossip, describing, measuring, counting, waking, probing] }, rx)
     }
 
     /// Returns the receiver for reports of other nodes.
@@ -247,6 +252,16 @@ impl Agent {
     #[must_use]
     pub fn managers(&self) -> Vec<(NodeId, String)> {
         self.inner.managers()
+    }
+
+    /// Adds a manager as `ip:port`, until the managers send their list.
+    pub fn add_manager(&self, addr: String) {
+        self.inner.add_manager(addr);
+    }
+
+    /// Reports a problem with the host's address to the managers. An empty text ends it.
+    pub fn report_address(&self, problem: String) {
+        self.inner.description.report(|own| own.address_error = problem);
     }
 
     /// True while the agent has a session with a manager.

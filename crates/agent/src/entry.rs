@@ -42,7 +42,9 @@ pub(crate) struct EntryTarget {
 
 impl EntryTarget {
     pub(crate) fn new(number: u64, plane: &DataPlane) -> Self {
-        Self { number, is_applied: true, node: plane.node, view: plane.entry.clone() }
+        let withdraw = |view: SharedPart<EntryView>| view.with(|view| view.is_withdrawn = true);
+        let view = if plane.underlay.is_withdrawn { plane.entry.clone().map(withdraw) } else { plane.entry.clone() };
+        Self { number, is_applied: true, node: plane.node, view }
     }
 
     /// Returns a target that the entry follows, and that is not confirmed to the managers.

@@ -59,7 +59,8 @@ pub(crate) async fn run(uplink: Arc<dyn Uplink>, plane: Plane) {
 }
 
 async fn send(uplink: &dyn Uplink, gossip: &Gossip, peers: &[&Peer]) {
-    let targets: Vec<_> = peers.iter().map(|peer| (peer.node, SocketAddr::from((peer.addr, PORT)).to_string())).collect();
+    let targets: Vec<_> =
+        peers.iter().map(|peer| (peer.node, SocketAddr::from((peer.path.dial(peer.addr), PORT)).to_string())).collect();
     let to_node = |(node, addr): (NodeId, String)| async move {
         if let Err(e) = uplink.gossip(&addr, node, gossip.clone(), TIMEOUT).await {
             tracing::debug!(%node, error = %e, "agent: cannot report ended tasks to a node");

@@ -23,6 +23,7 @@ mod reporter;
 mod session;
 mod stored;
 mod tunnel;
+mod underlay;
 mod uplink;
 mod worker;
 
@@ -34,4 +35,5 @@ pub use executor::{
     ContainerEvent, ExecError, Executor, MovingVolumes, ObservedState, ObservedTask, SharedImages, Started, TaskExit,
 };
 pub use files::{DirMemory, FileStore};
+pub use underlay::{HostFacts, Underlay};
 pub use uplink::{TlsUplink, Uplink};

@@ -2,7 +2,7 @@
 //! that have been applied.
 //!
 //! While no manager is reachable, tasks that have ended or are unhealthy are removed from the last known version. Nodes
-//! report such tasks to each other (see [`crate::gossip`]).
+//! report such tasks to each other (see [`crate::gossip`]). The tasks of peers that do not answer probes are removed at any time.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::Ipv4Addr;
@@ -13,12 +13,14 @@ use skep_types::dataplane::DataPlane;
 use skep_types::edits::PlaneEdits;
 use skep_types::gossip::Gossip;
 use skep_types::sync::lock;
+use skep_types::underlay::TunnelStage;
 use skep_types::{NetworkId, NodeId, TaskId};
 use tokio::sync::{Notify, watch};
 
 use crate::entry::{self, EntryTarget};
 use crate::lag::{Lag, Part};
 use crate::stored::TaskFiles;
+use crate::underlay::avoiding;
 use crate::{Attachments, Executor};
 
 /// Delay before a failed update is repeated.
@@ -62,6 +64,18 @@ struct PlaneTarget {
     own: BTreeMap<TaskId, BTreeSet<(NetworkId, Ipv4Addr)>>,
     /// Reports of other nodes about their tasks.
     reports: BTreeMap<NodeId, Gossip>,
+    /// Peers that do not answer probes.
+    silent: BTreeSet<NodeId>,
+    /// The manager of the present session has sent `plane`, or has had time to replace it.
+    is_current: bool,
+}
+
+/// The last version that the network has tried to apply.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct AppliedPlane {
+    pub(crate) plane: DataPlane,
+    /// The stage of the last version that it has applied completely.
+    pub(crate) stage: TunnelStage,
 }
 
 impl PlaneTarget {
@@ -73,12 +87,12 @@ impl PlaneTarget {
     fn effective(&self) -> Option<DataPlane> {
         let plane = self.plane.clone()?;
         if !self.is_isolated {
-            return Some(plane);
+            return Some(avoiding(plane, &self.silent));
         }
         let mut ended = self.reports.clone();
         ended.extend(plane.node.map(|node| (node, self.own_report())));
         let known = self.known.as_ref().unwrap_or(&plane).clone();
-        Some(plane.without(&ended, &known))
+        Some(avoiding(plane.without(&ended, &known), &self.silent))
     }
 
     /// Records that the managers are lost. Earlier reports are dropped if the address now belongs to another task.
@@ -90,11 +104,13 @@ impl PlaneTarget {
         }
         self.known.clone_from(&self.plane);
         self.is_isolated = true;
+        self.is_current = false;
     }
 
     /// Records that a manager is reachable again. Reports of other nodes no longer count.
     fn managers_found(&mut self) {
         self.is_isolated = false;
+        self.is_current = true;
         self.known = None;
         self.reports.clear();
     }
@@ -113,6 +129,7 @@ async fn follow(
     mut target: watch::Receiver<PlaneTarget>,
     done: watch::Sender<u64>,
     routed: watch::Sender<EntryTarget>,
+    probed: watch::Sender<AppliedPlane>,
     lag: Lag,
 ) {
     while target.changed().await.is_ok() {
@@ -124,7 +141,10 @@ async fn follow(
         let Some(plane) = plane else { continue };
         let for_entry = EntryTarget::new(number, &plane);
         lag.begin(Part::Network);
-        match executor.set_dataplane(plane).await {
+        let result = executor.set_dataplane(plane.clone()).await;
+        let stage = if result.is_ok() { plane.underlay.stage } else { probed.borrow().stage };
+        probed.send_replace(AppliedPlane { plane, stage });
+        match result {
             Ok(()) => {
                 lag.end(Part::Network);
                 done.send_replace(number);
@@ -151,6 +171,7 @@ pub(crate) struct Plane {
     applied: watch::Receiver<u64>,
     /// Number of the last version that the network and the entry have applied.
     confirmed: watch::Receiver<u64>,
+    probed: watch::Receiver<AppliedPlane>,
     progress: watch::Sender<DrainProgress>,
     /// Requested confirmations: the index from the managers and the number of the version that must be applied.
     requests: Arc<Mutex<VecDeque<(u64, u64)>>>,
@@ -179,11 +200,39 @@ impl Plane {
         };
         let lag = Lag::default();
         tokio::spawn(entry::follow(apply, stored, entry, confirmed_by_entry, lag.clone()));
-        tokio::spawn(follow(executor, rx, done, routed, lag.clone()));
+        let (to_probe, probed) = watch::channel(AppliedPlane::default());
+        tokio::spawn(follow(executor, rx, done, routed, to_probe, lag.clone()));
         let progress = watch::channel(DrainProgress::default()).0;
         let announced = watch::channel(Gossip::default()).0;
         let (requests, request_added) = (Arc::default(), Arc::default());
-        Self { target, applied, confirmed, progress, requests, request_added, announced, lag }
+        Self { target, applied, confirmed, probed, progress, requests, request_added, announced, lag }
+    }
+
+    /// Follows the versions that the network applies.
+    pub(crate) fn applied_plane(&self) -> watch::Receiver<AppliedPlane> {
+        self.probed.clone()
+    }
+
+    /// Sends no requests to these peers.
+    pub(crate) fn avoid(&self, silent: BTreeSet<NodeId>) {
+        self.target.send_if_modified(|w| {
+            let differs = w.silent != silent;
+            if differs {
+                tracing::info!(nodes = ?silent, "agent: these nodes do not answer probes, and get no requests");
+            }
+            w.silent = silent;
+            differs
+        });
+    }
+
+    /// Returns the floating address if this node is its holder.
+    pub(crate) fn floating(&self) -> Option<Ipv4Addr> {
+        self.target.borrow().plane.as_ref()?.underlay.floating
+    }
+
+    /// True if the managers have confirmed the latest version in the present session.
+    pub(crate) fn is_current(&self) -> bool {
+        self.target.borrow().is_current
     }
 
     /// Returns the digest of the managers' latest version, or 0 if there is none.
@@ -195,6 +244,7 @@ impl Plane {
         self.target.send_modify(|w| {
             w.number += 1;
             w.plane = Some(plane);
+            w.is_current = true;
         });
     }
 
@@ -239,12 +289,13 @@ impl Plane {
         self.target.send_if_modified(|w| {
             let before = w.is_isolated;
             let matters = !(w.own.is_empty() && w.reports.is_empty());
+            let floats = w.is_current == isolated && w.plane.as_ref().is_some_and(|plane| plane.underlay.floating.is_some());
             if isolated {
                 w.managers_lost()
             } else {
                 w.managers_found()
             }
-            before != isolated && matters
+            (before != isolated && matters) || floats
         });
         if !isolated {
             self.announced.send_replace(Gossip::default());
@@ -404,7 +455,7 @@ mod tests {
         let gateway = Ipv4Addr::new(10, 0, 0, 1);
         let shown = Network { id: INGRESS, meta: Meta::default(), spec, subnet, gateway, vni: 4096, v6: None };
         let (addr, ingress_addr) = (Ipv4Addr::new(10, 88, 0, 2), Ipv4Addr::new(10, 0, 0, 2));
-        let peer = Peer { node: OTHER, addr, ingress_addr, wireguard: None, ipv6: None };
+        let peer = Peer { node: OTHER, addr, ingress_addr, wireguard: None, ipv6: None, path: Default::default() };
         DataPlane {
             node: Some(NodeId(1)),
             peers: [peer].into_iter().collect(),

@@ -231,6 +231,10 @@ async fn open(inner: &Arc<AgentState>, addr: String, hello: Hello) -> Result<Acc
             inner.emit(AgentEvent::Removed);
             Err(EndReason::Stop)
         }
+        ManagerMessage::Duplicate(original) => {
+            inner.emit(AgentEvent::Duplicate(original));
+            Err(EndReason::Stop)
+        }
         _ => Err(EndReason::Lost(format!("{addr} does not accept the session"))),
     }
 }
@@ -532,7 +536,7 @@ impl<'a> ManagerSession<'a> {
             ManagerMessage::Roots { pem } => inner.emit(AgentEvent::Roots(pem)),
             ManagerMessage::RenewCertificate => inner.emit(AgentEvent::Renew),
             ManagerMessage::Heartbeat if !self.has_advice => warn_outdated(&self.addr),
-            ManagerMessage::Welcome { .. } | ManagerMessage::Heartbeat => {}
+            ManagerMessage::Welcome { .. } | ManagerMessage::Duplicate(_) | ManagerMessage::Heartbeat => {}
         }
         Ok(())
     }

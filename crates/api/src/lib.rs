@@ -95,8 +95,8 @@ pub trait SwarmBackend: ObjectSource {
     async fn backup(&self) -> ApiResult<Vec<u8>>;
     /// Creates a swarm with a single manager from a backup. Returns the ID of this node.
     async fn restore(&self, request: RestoreRequest) -> ApiResult<NodeId>;
-    /// Requests a new certificate for this host after its certificate has expired.
-    async fn renew(&self, token: &str, remote: &str) -> ApiResult<()>;
+    /// Requests a new certificate for this host, and uses new addresses.
+    async fn renew(&self, request: skep_types::certificate::RenewRequest) -> ApiResult<()>;
     /// Returns the number of objects in the swarm, if this host is a manager.
     async fn counts(&self) -> Option<SwarmCounts>;
     /// Returns the numbers of this node's responses for host names.

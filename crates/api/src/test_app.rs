@@ -298,7 +298,7 @@ implement!(SwarmBackend {
     fn status() -> ApiResult<SwarmStatus>;
     fn backup() -> ApiResult<Vec<u8>>;
     fn restore(RestoreRequest) -> ApiResult<NodeId>;
-    fn renew(&str, &str) -> ApiResult<()>;
+    fn renew(skep_types::certificate::RenewRequest) -> ApiResult<()>;
     fn counts() -> Option<SwarmCounts>;
     fn responses() -> skep_types::metrics::ResponseCounts;
     fn timeline(u64) -> ApiResult<(u64, Vec<Event>)>;

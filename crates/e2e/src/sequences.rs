@@ -196,6 +196,8 @@ impl Sequence {
             Kind::EmptyVolumes => self.empty_volumes(action),
             Kind::LateMount => self.mount_late(),
             Kind::ReplaceHost => self.replace_host(action),
+            Kind::Rejoin => self.rejoin(action),
+            Kind::SwarmRestore => self.restore_swarm(action),
             Kind::Recover => self.recover(action),
             Kind::Repair => self.repair(),
         }

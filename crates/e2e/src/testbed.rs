@@ -14,9 +14,9 @@ use std::time::Instant;
 
 use serde_json::Value;
 use skep_cli::client::ClientError;
+use skep_playground::PlaygroundConfig;
 use skep_playground::host::PlaygroundHost;
 use skep_playground::swarm::{Playground, down, host_names};
-use skep_playground::{PlaygroundConfig, SwarmSockets};
 pub use skep_testkit::LONG;
 use skep_testkit::images::{archive, busybox};
 use skep_testkit::skip;
@@ -139,18 +139,18 @@ impl Testbed {
     /// If the hosts cannot be made.
     #[must_use]
     pub fn bare_of(program: PathBuf, hosts: u8, flags: impl FnOnce(&PlaygroundConfig) -> Vec<String>) -> Self {
-        Self::start(program, hosts, SwarmSockets::Off, flags)
+        Self::start(program, hosts, |place| place, flags)
     }
 
     fn start(
         program: PathBuf,
         hosts: u8,
-        swarm_sockets: SwarmSockets,
+        adapt: impl FnOnce(PlaygroundConfig) -> PlaygroundConfig,
         flags: impl FnOnce(&PlaygroundConfig) -> Vec<String>,
     ) -> Self {
         let (number, claim) = claim();
         let runtime = Runtime::new().unwrap_or_else(|e| panic!("make a runtime: {e}"));
-        let place = PlaygroundConfig { swarm_sockets, ..PlaygroundConfig::test(number, program, &crate::data_dir()) };
+        let place = adapt(PlaygroundConfig::test(number, program, &crate::data_dir()));
         let mut half = Half(Some(place.clone()));
         let flags = flags(&place);
         let playground = runtime
@@ -438,6 +438,17 @@ impl Testbed {
     pub fn start_daemon(&self, host: &str) {
         let started = self.runtime.block_on(self.host(host).start_daemon(&self.playground.place));
         started.unwrap_or_else(|e| panic!("{e}"));
+    }
+
+    /// Returns the file by which a host is the same node when it joins again.
+    #[must_use]
+    pub fn host_key(&self, host: &str) -> std::path::PathBuf {
+        self.host(host).data_root(&self.playground.place).join("swarm/host.key")
+    }
+
+    /// Lets a host that has left join as a new node.
+    pub fn remove_host_key(&self, host: &str) {
+        std::fs::remove_file(self.host_key(host)).expect("the host has a key");
     }
 
     /// Disconnects a host from the network.

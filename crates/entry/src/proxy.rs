@@ -6,7 +6,7 @@ use std::sync::Arc;
 use hyper::body::{Body, Incoming};
 use hyper::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HOST, HeaderValue, RETRY_AFTER};
 use hyper::{HeaderMap, Method, Request, Response, StatusCode, Uri, Version};
-use skep_types::entry::{CHALLENGE, PathMatch};
+use skep_types::entry::{CHALLENGE, HEALTH, PathMatch};
 
 use crate::body::ResponseBody;
 use crate::client::{ClientConnection, CurrentRequest};
@@ -80,6 +80,13 @@ async fn route(
     // Certificate authorities must get their answer whatever else is configured for the host name.
     if let Some(answer) = challenge(current, downstream.connection, request.uri()) {
         return answer;
+    }
+    // Load balancers ask without a host name of a service.
+    if request.uri().path() == HEALTH {
+        return match current.view.is_withdrawn {
+            true => text(StatusCode::SERVICE_UNAVAILABLE, "This node is drained, or does not reach the others."),
+            false => text(StatusCode::OK, "This node accepts visitors."),
+        };
     }
     let Some(authority) = authority(&request) else {
         return text(StatusCode::BAD_REQUEST, "The request needs exactly one valid host name.");

@@ -9,7 +9,7 @@ use std::time::Duration;
 use skep_netplan::doctor::{Features, ForeignChain, Obstacle, TracedPacket};
 use skep_netplan::drift::ObservedNetwork;
 use skep_netplan::nft::Family;
-use skep_netplan::state::{FdbEntry, LinkAddress, LinkKind, Route, RoutingRule};
+use skep_netplan::state::{FdbEntry, FoundPeers, LinkAddress, LinkKind, Route, RoutingRule};
 use skep_netplan::{Instance, Mac, NetnsState, NetworkStep, Ns};
 use skep_types::Ipv4Net;
 use skep_types::spec::Protocol;
@@ -58,7 +58,7 @@ pub struct FoundObjects {
     /// Permanent neighbours.
     pub neighbours: BTreeMap<(String, IpAddr), Mac>,
     /// Peers of the WireGuard link.
-    pub wireguard: BTreeMap<(String, Ipv4Addr), PublicKey>,
+    pub wireguard: FoundPeers,
     /// Forwarding entries of VXLAN links.
     pub fdb: BTreeMap<(String, Mac), FdbEntry>,
 }

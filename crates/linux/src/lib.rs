@@ -25,6 +25,7 @@ pub mod seccomp;
 pub mod share;
 pub mod shim;
 pub mod systemd;
+pub mod underlay;
 mod usage;
 mod userns;
 pub mod wireguard;

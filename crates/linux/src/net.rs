@@ -6,12 +6,12 @@
 //! thread.
 
 mod announce;
-mod arp;
+pub(crate) mod arp;
 mod claim;
 mod conntrack;
 mod decode;
 pub(crate) mod docker_user;
-mod dump;
+pub(crate) mod dump;
 mod expr;
 mod features;
 mod knock;
@@ -40,7 +40,7 @@ use skep_host_api::net::{FlowTarget, FoundObjects, KernelError, NetHost, TableWa
 use skep_netplan::doctor::{Features, ForeignChain, Obstacle, TracedPacket};
 use skep_netplan::drift::ObservedNetwork;
 use skep_netplan::nft::{Family, NftOp};
-use skep_netplan::state::{Link, LinkKind};
+use skep_netplan::state::{FoundPeers, Link, LinkKind};
 use skep_netplan::{Instance, Mac, NetnsState, NetworkStep, Ns};
 use skep_types::spec::Protocol;
 use skep_types::sync::lock;
@@ -187,8 +187,8 @@ impl LinuxNet {
     }
 
     /// Returns the peers of the WireGuard link. Must run on a thread in its namespace.
-    fn peers(&self, name: &str) -> io::Result<BTreeMap<(String, Ipv4Addr), PublicKey>> {
-        Ok(self.wireguard.peers(name)?.into_iter().map(|(addr, key)| ((name.to_owned(), addr), key)).collect())
+    fn peers(&self, name: &str) -> io::Result<FoundPeers> {
+        Ok(self.wireguard.peers(name)?.into_iter().map(|(key, addresses)| ((name.to_owned(), key), addresses)).collect())
     }
 
     /// Sets the key and the port of the WireGuard link.
@@ -291,14 +291,14 @@ impl LinuxNet {
             NetworkStep::SetFdb(dev, mac, entry) => {
                 ("set forwarding entry", format!("{mac} dev {dev}"), route::fdb(route, dev, *mac, *entry, true))
             }
-            NetworkStep::SetPeer(dev, addr, key) => {
+            NetworkStep::SetPeer(dev, key, peer) => {
                 let port = self.port.load(Ordering::Relaxed);
-                let set = self.spaces.run(&Ns::Host, || self.wireguard.set_peer(dev, *key, *addr, port));
-                ("set peer", format!("{addr} dev {dev}"), set)
+                let set = self.spaces.run(&Ns::Host, || self.wireguard.set_peer(dev, *key, peer, port));
+                ("set peer", format!("{:?} dev {dev}", peer.addresses), set)
             }
-            NetworkStep::DelPeer(dev, addr, key) => {
+            NetworkStep::DelPeer(dev, key) => {
                 let gone = self.spaces.run(&Ns::Host, || self.wireguard.delete_peer(dev, *key));
-                ("delete peer", format!("{addr} dev {dev}"), gone)
+                ("delete peer", format!("{key} dev {dev}"), gone)
             }
             NetworkStep::AddRoute(r) => ("add route", format!("{} dev {}", r.dest, r.dev), route::route(route, r, true)),
             NetworkStep::AddRule(rule) => ("add rule", format!("{rule:?}"), route::rule(route, rule, true)),

@@ -281,9 +281,12 @@ pub fn interface_addresses() -> Vec<(String, std::net::Ipv4Addr)> {
         .collect()
 }
 
-/// True for links that container engines create.
+/// True for links that container engines create, and for the label of the floating address.
 pub(crate) fn made_by_engines(name: &str) -> bool {
-    skep_netplan::instance::is_daemon_link(name) || name.starts_with("br-") || name.starts_with("veth")
+    skep_netplan::instance::is_daemon_link(name)
+        || name.starts_with("br-")
+        || name.starts_with("veth")
+        || name == crate::underlay::LABEL
 }
 
 /// Returns up to `max` IPv6 addresses of this host that others may see as the source of its packets, lowest first.

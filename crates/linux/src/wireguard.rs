@@ -1,4 +1,4 @@
-//! WireGuard link of encrypted networks. The kernel provides it if possible, otherwise a process of Skep behind a TUN
+//! The WireGuard link between nodes. The kernel provides it if possible, otherwise a process of Skep behind a TUN
 //! device.
 //!
 //! Both variants are configured in the same way: key, port and peers. The private key is created on this host and never
@@ -11,7 +11,7 @@ mod tun;
 mod udp;
 mod user;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, Write};
 use std::net::Ipv4Addr;
@@ -20,6 +20,7 @@ use std::path::PathBuf;
 use std::sync::Mutex;
 
 use gotatun::x25519::{PublicKey as Public, StaticSecret};
+use skep_netplan::state::TunnelPeer;
 use skep_types::sync::lock;
 use skep_types::wireguard::PublicKey;
 
@@ -27,17 +28,22 @@ pub use user::main;
 
 /// File of the private key.
 const KEY: &str = "private.key";
+/// Seconds between two packets that keep a router open. Many forget a UDP flow after 30.
+const KEEPALIVE: u16 = 15;
+
+/// The addresses of each peer.
+type Peers = BTreeMap<PublicKey, BTreeSet<Ipv4Addr>>;
 
 /// Operations on a WireGuard link, whichever variant provides it.
 trait WireguardLink {
     /// Sets this host's key and the UDP port.
     fn identify(&mut self, private: &[u8; 32], port: u16) -> io::Result<()>;
-    /// Adds or replaces a peer. Packets for its address are encrypted and sent to `port` at that address.
-    fn set_peer(&mut self, key: PublicKey, addr: Ipv4Addr, port: u16) -> io::Result<()>;
+    /// Adds or replaces a peer. `port` is that of its endpoint.
+    fn set_peer(&mut self, key: PublicKey, peer: &TunnelPeer, port: u16) -> io::Result<()>;
     /// Removes a peer. It is not an error if the peer does not exist.
     fn delete_peer(&mut self, key: PublicKey) -> io::Result<()>;
-    /// Returns the peers by address.
-    fn peers(&mut self) -> io::Result<BTreeMap<Ipv4Addr, PublicKey>>;
+    /// Returns the peers.
+    fn peers(&mut self) -> io::Result<Peers>;
 }
 
 /// The WireGuard link of this host, of which there is at most one.
@@ -106,8 +112,8 @@ impl WireGuard {
     }
 
     /// Adds or replaces a peer. Must run on a thread in the link's namespace.
-    pub(crate) fn set_peer(&self, name: &str, key: PublicKey, addr: Ipv4Addr, port: u16) -> io::Result<()> {
-        self.link(name)?.set_peer(key, addr, port)
+    pub(crate) fn set_peer(&self, name: &str, key: PublicKey, peer: &TunnelPeer, port: u16) -> io::Result<()> {
+        self.link(name)?.set_peer(key, peer, port)
     }
 
     /// Removes a peer. Must run on a thread in the link's namespace.
@@ -115,8 +121,8 @@ impl WireGuard {
         self.link(name)?.delete_peer(key)
     }
 
-    /// Returns the peers of the link by address. Must run on a thread in its namespace.
-    pub(crate) fn peers(&self, name: &str) -> io::Result<BTreeMap<Ipv4Addr, PublicKey>> {
+    /// Returns the peers of the link. Must run on a thread in its namespace.
+    pub(crate) fn peers(&self, name: &str) -> io::Result<Peers> {
         self.link(name)?.peers()
     }
 }

@@ -36,6 +36,12 @@ pub trait AlertSender: Send + Sync + 'static {
     /// # Errors
     /// The server cannot be reached, or refuses the message.
     async fn send(&self, webhook: &Webhook, message: &AlertMessage) -> Result<(), AlertFailure>;
+
+    /// Sends the addresses of the ready entries to a hook.
+    ///
+    /// # Errors
+    /// Returns the cause, without the secret parts of the URL.
+    async fn publish(&self, url: &str, addresses: &[std::net::Ipv4Addr]) -> Result<(), String>;
 }
 
 /// Applies new settings.

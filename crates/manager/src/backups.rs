@@ -228,7 +228,7 @@ fn order(store: &Store, service: &Service, names: &[String], attempt: BackupAtte
             )));
         }
         Some(keeper) => {
-            let addr = keeper.addr.filter(|_| !matches!(keeper.state, NodeState::Down | NodeState::Disconnected));
+            let addr = keeper.dial_addr().filter(|_| !matches!(keeper.state, NodeState::Down | NodeState::Disconnected));
             Some((keeper.id, addr.ok_or_else(|| BackupResult::Failed(format!("{} is down", keeper.description.hostname)))?))
         }
     };

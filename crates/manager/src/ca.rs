@@ -12,6 +12,7 @@ use skep_types::{NodeId, Secret, Time};
 
 use crate::control::DecisionError;
 use crate::error::{invalid, rpc};
+use crate::rejoin::{self, Past};
 use crate::shared::Shared;
 use crate::tokens;
 
@@ -38,6 +39,7 @@ fn sign(shared: &Shared, store: &Store, csr: &str, node: NodeId, role: Role) -> 
         unlock_key,
         unlock_version: c.meta.version,
         pace: shared.pace(),
+        is_copy: false,
     })
 }
 
@@ -77,9 +79,11 @@ pub(crate) fn blacklist(c: &mut Cluster, node: NodeId, now: Time) {
     c.blacklist.insert(node, now.after(longest + WEEK));
 }
 
-/// Issues a certificate for a new node with a valid join token, or for a node whose certificate has expired.
+/// Issues a certificate for a host with a valid join token, or for a node whose certificate has expired.
 pub(crate) async fn issue(shared: &Shared, r: &CertificateRequest) -> Result<IssuedCertificate, ControlError> {
     let random = NodeId(shared.clock.new_id());
+    let proven = r.returning.as_ref().map(|host| skep_pki::proven_host(&host.proof, &r.csr).map(|key| (key, &host.hostname)));
+    let host = proven.transpose().map_err(invalid)?;
     shared
         .decide(|store| -> Result<_, DecisionError> {
             let c = store.cluster().ok_or_else(not_set_up)?;
@@ -103,9 +107,18 @@ pub(crate) async fn issue(shared: &Shared, r: &CertificateRequest) -> Result<Iss
             if is_removed(store, id) {
                 return Err(not_a_member(id).into());
             }
-            let cert = sign(shared, store, &r.csr, id, permission.role)?;
-            t.ops.push(Op::PutNode(Box::new(Node::new(id, permission.role, r.availability))));
-            Ok((t, cert))
+            let past = host.map_or(Ok(Past::None), |(key, hostname)| rejoin::past(store, key, hostname))?;
+            let node = match past {
+                Past::Node(former) => {
+                    t.reads.push((ObjectKey::Node(former.id), former.meta.version));
+                    shared.heard.note(former.id);
+                    rejoin::returned(former, permission.role, r.availability)
+                }
+                Past::None | Past::Copy => Node::new(id, permission.role, r.availability),
+            };
+            let cert = sign(shared, store, &r.csr, node.id, permission.role)?;
+            t.ops.push(Op::PutNode(Box::new(node)));
+            Ok((t, IssuedCertificate { is_copy: matches!(past, Past::Copy), ..cert }))
         })
         .await
         .map_err(ControlError::from)

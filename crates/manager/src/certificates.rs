@@ -4,6 +4,7 @@
 mod authority;
 mod check;
 mod settings;
+mod way_in;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

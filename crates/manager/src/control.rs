@@ -30,7 +30,7 @@ mod validate;
 mod volume;
 
 pub(crate) use backup::{access as backup_access, keeper as backup_keeper, secret_access};
-pub use cluster::shown;
+pub use cluster::{check_labels, shown};
 pub(crate) use file::add as add_file;
 pub(crate) use history::{changes as recorded_changes, needed_images, remove as record_removal};
 pub(crate) use hosts::{needs_dns_hook, status as entry_status};

@@ -5,6 +5,7 @@ mod assignments;
 mod attach;
 mod claims;
 mod dataplane;
+pub(crate) mod duplicates;
 mod entry;
 mod groups;
 mod limits;

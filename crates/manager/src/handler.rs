@@ -63,6 +63,7 @@ impl Shared {
         if !self.is_leading() {
             if let ControlCall::JoinRaft { node, raft_id, addr } = &call
                 && !self.is_foreign(*raft_id, *node)
+                && !self.has_leader()
             {
                 self.raft.try_address(*raft_id, addr);
             }
@@ -224,16 +225,24 @@ impl Shared {
         self.raft.members().iter().any(|m| m.peer.id == raft_id && m.peer.node_id != node.to_string())
     }
 
-    /// Checks that a new manager is reachable at its advertised address before anything is changed for it.
-    async fn check_reachable(&self, peer: &MemberAddress) -> Result<(), ControlError> {
+    /// Checks that the manager of this node answers at this address.
+    pub(crate) async fn knock(&self, peer: &MemberAddress) -> Result<(), String> {
         // No member has the raft id 0, so the other side rejects the message. Any answer proves that it is reachable.
         let (kind, from) = (MessageKind::PreVote.code(), self.config.raft_id);
         let probe = RaftMessage { kind, from, target: 0, bytes: Payload::default() };
+        match self.links.raft(peer, probe).await {
+            Err(TransportError::Unreachable { cause, .. }) => Err(cause),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that a new manager is reachable at its advertised address before anything is changed for it.
+    async fn check_reachable(&self, peer: &MemberAddress) -> Result<(), ControlError> {
         let end = Instant::now() + REACHABLE_TIMEOUT;
         loop {
-            let cause = match tokio::time::timeout_at(end, self.links.raft(peer, probe.clone())).await {
-                Ok(Err(TransportError::Unreachable { cause, .. })) => cause,
-                Ok(_) => return Ok(()),
+            let cause = match tokio::time::timeout_at(end, self.knock(peer)).await {
+                Ok(Err(cause)) => cause,
+                Ok(Ok(())) => return Ok(()),
                 Err(_) => format!("{} does not answer within {} s", peer.addr, REACHABLE_TIMEOUT.as_secs()),
             };
             if Instant::now() + REACHABLE_TIMEOUT / 10 >= end {
@@ -262,6 +271,14 @@ impl Shared {
             |n: &&Arc<Node>| n.role == Role::Manager && n.spec.role == Role::Manager && n.retired_raft_id != raft_id;
         let stored = self.store().node(node).filter(is_manager).cloned().ok_or_else(|| not_a_manager(node))?;
         let has_joined = stored.manager.as_ref().is_some_and(|m| m.raft_id == raft_id);
+        let has_moved = has_joined && stored.manager.as_ref().is_some_and(|status| status.addr != addr);
+        let ip = skep_types::hostport::split(&addr).0.parse();
+        if has_moved && ip.is_ok_and(|ip| dispatch::duplicates::is_foreign_address(self, &stored, ip)) {
+            return Err(rpc(
+                Code::Unavailable,
+                format!("the machine that runs as node {node} does not have the address {addr}"),
+            ));
+        }
         let is_new = !self.raft.members().iter().any(|m| m.peer.id == raft_id && (m.voter || has_joined));
         let add = if stored.spec.observer { self.raft.add_learner(&peer) } else { self.raft.add_learner_then_voter(&peer) };
         if !is_new {

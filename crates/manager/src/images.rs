@@ -195,7 +195,7 @@ fn holder(node: &Node, image: HeldImage) -> ImageHolder {
     ImageHolder {
         node: node.id,
         hostname: node.description.hostname.clone(),
-        addr: node.addr,
+        addr: node.dial_addr(),
         ready: node.state == NodeState::Ready,
         image,
         ticket: None,

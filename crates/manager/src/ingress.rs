@@ -1,5 +1,5 @@
-//! Reports nodes that have no address on the ingress network because it is full or missing. Other nodes cannot reach
-//! their tasks over overlay networks.
+//! Reports nodes that have no address on the ingress network because it is full. Published ports and host names
+//! do not work there.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,18 +23,11 @@ pub(crate) fn full_network(store: &Store) -> Option<&Arc<Network>> {
 pub(crate) fn message(node: &Node, full: &Network) -> Option<String> {
     node.ingress_addr.is_none().then(|| {
         format!(
-            "no free address on the ingress network ({}): tasks on this node cannot be reached from other nodes; create the \
-             ingress network again with a larger subnet",
+            "no free address on the ingress network ({}): published ports and host names do not work on this node; create \
+             the ingress network again with a larger subnet",
             full.subnet
         )
     })
-}
-
-/// The message of all nodes while the swarm has networks, but no ingress network.
-pub(crate) fn missing(store: &Store) -> Option<String> {
-    let text = "the swarm has no ingress network: overlay networks do not reach other nodes; run \
-                'network create --driver overlay --ingress ingress'";
-    (store.ingress().is_none() && store.networks().next().is_some()).then(|| text.to_owned())
 }
 
 /// Logs each node without an address once.
@@ -65,7 +58,7 @@ mod tests {
     use skep_types::{NetworkId, Time};
 
     #[test]
-    fn node_without_ingress_address_is_reported_if_network_is_full_or_missing() {
+    fn node_without_ingress_address_is_reported_if_network_is_full() {
         let spec = NetworkSpec { name: "ingress".into(), ingress: true, ..NetworkSpec::default() };
         let (subnet, gateway) = ("10.0.0.0/30".parse().unwrap(), "10.0.0.1".parse().unwrap());
         let network = Network { id: NetworkId(1), meta: Meta::default(), spec, subnet, gateway, vni: 4096, v6: None };
@@ -81,11 +74,5 @@ mod tests {
         let full = full_network(&store).unwrap();
         assert_eq!(message(&first, full), None);
         assert!(message(&node(2), full).unwrap().starts_with("no free address on the ingress network (10.0.0.0/30)"));
-
-        let other = Network { id: NetworkId(2), spec: NetworkSpec::default(), ..Network::clone(full) };
-        write(&mut store, vec![Op::PutNode(Box::new(node(1))), Op::DeleteNetwork(NetworkId(1))]);
-        assert_eq!(missing(&store), None, "no network needs it");
-        write(&mut store, vec![Op::PutNetwork(Box::new(other))]);
-        assert!(missing(&store).unwrap().starts_with("the swarm has no ingress network"));
     }
 }

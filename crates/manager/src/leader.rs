@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use crate::shared::Shared;
 use crate::{
     alerts, backups, certificates, deploys, expiry, ingress, liveness, moving, planner, records, recovery, roles, rotation,
-    scale_sources, standby, zones,
+    scale_sources, standby, underlay, zones,
 };
 
 /// First and maximum delay after a failed barrier. For about a millisecond after an election, the new leader does not
@@ -76,6 +76,8 @@ async fn run_loops(shared: &Arc<Shared>) {
         ("roles", roles::run(shared).boxed()),
         ("rotation", rotation::run(shared).boxed()),
         ("ingress", ingress::run(shared).boxed()),
+        ("underlay", underlay::run(shared).boxed()),
+        ("address_hook", underlay::call_hook(shared).boxed()),
         ("zones", zones::run(shared).boxed()),
         (alerts::NAME, alerts::run(shared).boxed()),
         ("certificates", certificates::run(shared).boxed()),

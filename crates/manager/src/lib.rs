@@ -43,6 +43,7 @@ mod reachability;
 mod reads;
 mod records;
 mod recovery;
+mod rejoin;
 mod repair;
 mod restore;
 mod roles;
@@ -58,6 +59,7 @@ mod task_command;
 mod tokens;
 mod topics;
 mod tunnel;
+mod underlay;
 mod volumes;
 mod zones;
 
@@ -66,7 +68,7 @@ pub use scale_sources::ScaleSources;
 
 pub use alerts::AlertSender;
 pub use certificates::{AuthorityError, CertificateAuthority, Misdirected, PlacedOrder, RenewalAdvice};
-pub use control::{shown, writes};
+pub use control::{check_labels, shown, writes};
 pub use dispatch::{SecretDrivers, complete_planes};
 pub use error::ManagerError;
 pub use links::{Links, TlsLinks, VolumeClient, VolumeOrders, raft_error};

@@ -164,6 +164,7 @@ impl Manager {
             records: Default::default(),
             images: Default::default(),
             known_nodes: Default::default(),
+            rivals: Default::default(),
             measurements: Default::default(),
             mailboxes: Default::default(),
             progress: Default::default(),
@@ -243,6 +244,9 @@ impl Manager {
             trusted_proxies: Vec::new(),
             entry_nodes: Vec::new(),
             lost_volumes: Vec::new(),
+            lost_holders: BTreeMap::new(),
+            tunnel: Default::default(),
+            way_in: Box::default(),
             recovery: None,
             tls: TlsInfo::default(),
         };
@@ -297,6 +301,21 @@ impl Manager {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         Err(ManagerError::Join(last))
+    }
+
+    /// Finds out which member answers at an address, and uses that address until the leader stores one.
+    #[boxed]
+    pub async fn locate(&self, addr: &str) {
+        let shared = &self.shared;
+        let others =
+            self.members().into_iter().filter(|member| member.peer.id != shared.config.raft_id && member.peer.addr != addr);
+        let attempts = others.map(|member| async move {
+            let peer = MemberAddress { addr: addr.to_owned(), ..member.peer };
+            if shared.knock(&peer).await.is_ok() {
+                shared.raft.try_address(peer.id, addr);
+            }
+        });
+        futures_util::future::join_all(attempts).await;
     }
 
     /// Updates the address of this manager, which is already a member, in the swarm.

@@ -109,7 +109,8 @@ async fn follow_all(shared: &Arc<Shared>) {
 /// Returns a client for the volumes of a node.
 pub(crate) fn client(shared: &Shared, node: NodeId) -> Result<VolumeClient, ControlError> {
     let unavailable = |text: &str| ControlError::new(Code::Unavailable, text);
-    let addr = shared.store().node(node).and_then(|node| node.addr).ok_or_else(|| unavailable("its address is not known"))?;
+    let addr =
+        shared.store().node(node).and_then(|node| node.dial_addr()).ok_or_else(|| unavailable("its address is not known"))?;
     let client = shared.links.volumes(node, addr).map_err(|e| unavailable(&e.to_string()))?;
     client.ok_or_else(|| unavailable("this manager cannot move volumes"))
 }

@@ -78,6 +78,13 @@ impl Restored {
         self.0.cluster().cloned().ok_or_else(|| rpc(Code::Internal, "the backup contains no swarm"))
     }
 
+    /// Returns the node that a host has been in this swarm.
+    #[must_use]
+    pub fn node_of(&self, key: skep_types::underlay::HostKey, hostname: &str) -> Option<NodeId> {
+        let mut nodes = self.0.nodes_with(skep_state::NodeTag::Host(key));
+        nodes.find(|node| node.description.hostname == hostname).map(|node| node.id)
+    }
+
     /// Writes the storage of a manager that is the only one of a swarm with these tables. All other nodes are down
     /// until they connect.
     ///

@@ -52,7 +52,7 @@ impl Download {
             addr.filter(|_| is_ready).map(|addr| (id, addr)).ok_or_else(down)
         };
         let keeper = backup_keeper(store, &settings)?;
-        let node = keeper.map(|node| address(node.id, node.addr, node.state != NodeState::Down)).transpose()?;
+        let node = keeper.map(|node| address(node.id, node.dial_addr(), node.state != NodeState::Down)).transpose()?;
         let access = backup_access(store, &settings)?;
         Ok(Self { order: FetchOrder { from: settings.to, node, access, ..FetchOrder::default() }, service: service_name })
     }

@@ -222,6 +222,9 @@ pub(crate) mod tests {
             trusted_proxies: Vec::new(),
             entry_nodes: Vec::new(),
             lost_volumes: Vec::new(),
+            lost_holders: Default::default(),
+            tunnel: Default::default(),
+            way_in: Box::default(),
             recovery: None,
             tls: TlsInfo::default(),
         }
@@ -246,6 +249,7 @@ pub(crate) mod tests {
             busy: false,
             replace_at: None,
             volumes: Default::default(),
+            underlay: Default::default(),
         }
     }
 

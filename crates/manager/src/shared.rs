@@ -81,6 +81,8 @@ pub(crate) struct Shared {
     pub(crate) images: Images,
     /// Nodes that have had a session since this manager was started.
     pub(crate) known_nodes: crate::dispatch::KnownNodes,
+    /// On the leader: machines that try to run as a node that is up.
+    pub(crate) rivals: crate::dispatch::duplicates::Rivals,
     /// Durations for monitoring systems.
     pub(crate) measurements: Measurements,
     /// Changes and requests for the sessions.

@@ -50,6 +50,7 @@ impl Shared {
             time: self.clock.now(),
             managers: m.members.iter().map(position).collect(),
             certificates: certificates.collect(),
+            tunnel: store.cluster().map(|cluster| cluster.tunnel).unwrap_or_default(),
         }
     }
 }

@@ -332,6 +332,7 @@ mod tests {
             state_since: Time::default(),
             busy: true,
             replace_at: Some(Time(7)),
+            underlay: Default::default(),
             volumes: Default::default(),
         };
         let update = UpdateConfig { max_failure_ratio: 0.25, ..UpdateConfig::default() };

@@ -10,7 +10,7 @@ use skep_types::wireguard::PublicKey;
 
 use crate::nft::delta::{self, NftOp};
 use crate::nft::{Family, Table};
-use crate::state::{FdbEntry, Link, LinkAddress, LinkKind, Mac, NetnsState, Route, RoutingRule, changes};
+use crate::state::{FdbEntry, Link, LinkAddress, LinkKind, Mac, NetnsState, Route, RoutingRule, TunnelPeer, changes};
 
 /// One change of one network namespace.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub enum NetworkStep {
     /// Deletes a neighbour.
     DelNeighbour(String, IpAddr),
     /// Deletes a peer of a WireGuard link.
-    DelPeer(String, Ipv4Addr, PublicKey),
+    DelPeer(String, PublicKey),
     /// Deletes an address.
     DelAddress(LinkAddress),
     /// Deletes a link.
@@ -45,8 +45,8 @@ pub enum NetworkStep {
     SetNeighbour(String, IpAddr, Mac),
     /// Adds or replaces a forwarding entry.
     SetFdb(String, Mac, FdbEntry),
-    /// Adds a WireGuard peer with its address and public key.
-    SetPeer(String, Ipv4Addr, PublicKey),
+    /// Adds or replaces a peer of a WireGuard link.
+    SetPeer(String, PublicKey, TunnelPeer),
     /// Adds or replaces a route.
     AddRoute(Route),
     /// Adds a routing rule.
@@ -119,10 +119,8 @@ fn deletions(applied: &NetnsState, desired: &NetnsState, fresh: &BTreeSet<&str>,
     }
     let neighbours = changes(&applied.neighbours, &desired.neighbours).filter(|(key, _, new)| stays(&key.0) && new.is_none());
     steps.extend(neighbours.map(|((dev, addr), ..)| NetworkStep::DelNeighbour(dev.clone(), *addr)));
-    // A changed key makes a new peer.
-    for ((dev, addr), old, _) in changes(&applied.wireguard, &desired.wireguard).filter(|(key, ..)| stays(&key.0)) {
-        steps.extend(old.map(|key| NetworkStep::DelPeer(dev.clone(), *addr, *key)));
-    }
+    let peers = changes(&applied.wireguard, &desired.wireguard).filter(|(key, _, new)| stays(&key.0) && new.is_none());
+    steps.extend(peers.map(|((dev, key), ..)| NetworkStep::DelPeer(dev.clone(), *key)));
     let addresses = applied.addresses.difference(&desired.addresses).filter(|a| stays(&a.dev));
     steps.extend(addresses.cloned().map(NetworkStep::DelAddress));
     // Ports go before their bridge. Links of kind `Given` are never deleted, only forgotten.
@@ -167,8 +165,8 @@ trait EntryAddress: Ord + Copy {
     const LOWEST: Self;
 }
 
-impl EntryAddress for Ipv4Addr {
-    const LOWEST: Self = Self::UNSPECIFIED;
+impl EntryAddress for PublicKey {
+    const LOWEST: Self = Self([0; 32]);
 }
 
 impl EntryAddress for IpAddr {
@@ -188,7 +186,7 @@ fn remove_entries<A: EntryAddress, V: Clone>(entries: &mut OrdMap<(String, A), V
 }
 
 /// Returns a step for each entry that is new, changed or on a fresh link.
-fn set_entries<A: EntryAddress, V: Copy + PartialEq>(
+fn set_entries<A: EntryAddress, V: Clone + PartialEq>(
     applied: &OrdMap<(String, A), V>,
     desired: &OrdMap<(String, A), V>,
     fresh: &BTreeSet<&str>,
@@ -196,7 +194,7 @@ fn set_entries<A: EntryAddress, V: Copy + PartialEq>(
 ) -> Vec<NetworkStep> {
     let mut kept = applied.clone();
     fresh.iter().for_each(|link| remove_entries(&mut kept, link));
-    changes(&kept, desired).filter_map(|((dev, addr), _, new)| Some(step(dev.clone(), *addr, *new?))).collect()
+    changes(&kept, desired).filter_map(|((dev, addr), _, new)| Some(step(dev.clone(), *addr, new?.clone()))).collect()
 }
 
 /// Records a successful step in `applied`.
@@ -217,11 +215,11 @@ pub fn absorb(applied: &mut NetnsState, step: &NetworkStep) {
         NetworkStep::DelNeighbour(dev, addr) => {
             applied.neighbours.remove(&(dev.clone(), *addr));
         }
-        NetworkStep::DelPeer(dev, addr, _) => {
-            applied.wireguard.remove(&(dev.clone(), *addr));
+        NetworkStep::DelPeer(dev, key) => {
+            applied.wireguard.remove(&(dev.clone(), *key));
         }
-        NetworkStep::SetPeer(dev, addr, key) => {
-            applied.wireguard.insert((dev.clone(), *addr), *key);
+        NetworkStep::SetPeer(dev, key, peer) => {
+            applied.wireguard.insert((dev.clone(), *key), peer.clone());
         }
         NetworkStep::DelAddress(address) => {
             applied.addresses.remove(address);

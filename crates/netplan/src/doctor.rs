@@ -130,8 +130,8 @@ pub fn findings(seen: &Observations) -> Vec<Finding> {
     features(seen, &mut out);
     if seen.member {
         if seen.unaddressed {
-            let text = "all addresses of the ingress network are in use, and this node has none: other nodes cannot reach its \
-                        tasks, and published ports do not respond here. Create the ingress network again with a larger subnet";
+            let text = "all addresses of the ingress network are in use, and this node has none: published ports and host \
+                        names do not work here. Create the ingress network again with a larger subnet";
             out.add(Severity::Fault, "underlay", text);
         }
         mtu(seen, &mut out);
@@ -180,7 +180,8 @@ fn features(seen: &Observations, out: &mut Out) {
         out.add(Severity::Note, "kernel", lacks("nftables egress hook", effect));
     }
     if !found.wireguard {
-        let effect = "Skep encrypts overlay networks in a process of its own, which is much slower. Load the module wireguard";
+        let effect =
+            "Skep encrypts the traffic between nodes in a process of its own, which is much slower. Load the module wireguard";
         out.add(Severity::Note, "kernel", lacks("WireGuard", effect));
     }
     if !found.sctp {
@@ -208,8 +209,8 @@ fn mtu(seen: &Observations, out: &mut Out) {
             Severity::Note,
             "underlay",
             format!(
-                "no link has this node's address, so an MTU of {planned} bytes is assumed. If the network has another MTU, \
-                 start the daemon with --mtu"
+                "no link has this node's address, as with the public address of a cloud. The MTU of its default route is used: \
+                 {planned} bytes"
             ),
         ),
         (planned, Some(link)) if planned != link => {

@@ -14,7 +14,8 @@ use crate::diff::forget_link;
 use crate::instance::is_daemon_link;
 use crate::nft::{Family, Table, words};
 use crate::state::{
-    FdbEntry, Link, LinkAddress, LinkKind, Mac, NetnsState, Ns, PortMode, Route, RoutingRule, Selector, UNNAMED,
+    FdbEntry, FoundPeers, Link, LinkAddress, LinkKind, Mac, NetnsState, Ns, PortMode, Route, RoutingRule, Selector, TunnelPeer,
+    UNNAMED,
 };
 
 mod table;
@@ -52,7 +53,7 @@ pub struct ObservedNetwork {
     /// Permanent neighbours.
     pub neighbours: BTreeMap<(String, IpAddr), Mac>,
     /// Peers of the WireGuard link.
-    pub wireguard: BTreeMap<(String, Ipv4Addr), PublicKey>,
+    pub wireguard: FoundPeers,
     /// Forwarding entries of VXLAN links.
     pub fdb: BTreeMap<(String, Mac), FdbEntry>,
     /// The requested files below `/proc/sys` that exist.
@@ -85,8 +86,8 @@ pub enum Difference {
     Neighbour(String, IpAddr, Option<Mac>),
     /// A forwarding entry is missing (`None`), or has the given unexpected destination.
     Fdb(String, Mac, Option<FdbEntry>),
-    /// A WireGuard peer is missing (`None`), or has the given unexpected key.
-    Peer(String, Ipv4Addr, Option<PublicKey>),
+    /// A WireGuard peer is missing (`None`), or has the given unexpected addresses.
+    Peer(String, PublicKey, Option<BTreeSet<Ipv4Addr>>),
     /// A file below `/proc/sys` has the wrong value.
     Sysctl {
         /// Path below `/proc/sys`.
@@ -120,8 +121,8 @@ impl fmt::Display for Difference {
             Self::Fdb(dev, mac, Some(to)) => {
                 write!(f, "forwarding entry {mac} of {dev} has the unexpected destination {}", to.dst)
             }
-            Self::Peer(dev, addr, None) => write!(f, "peer {addr} of {dev} is missing"),
-            Self::Peer(dev, addr, Some(_)) => write!(f, "peer {addr} of {dev} has an unexpected key"),
+            Self::Peer(dev, key, None) => write!(f, "peer {key} of {dev} is missing"),
+            Self::Peer(dev, key, Some(found)) => write!(f, "peer {key} of {dev} has the unexpected addresses {found:?}"),
             Self::Sysctl { key, desired, found } => write!(f, "{} is {found} instead of {desired}", key.replace('/', ".")),
             Self::Table(family, name, what) => {
                 write!(f, "table {} {name}: {}", words::family(*family), what.join("; "))
@@ -215,14 +216,14 @@ fn carried(desired: &NetnsState, seen: &ObservedNetwork, out: &mut Vec<Differenc
             out.push(Difference::Neighbour(key.0.clone(), key.1, Some(*mac)));
         }
     }
-    for (key, public) in &desired.wireguard {
-        let found = seen.wireguard.get(key).copied();
-        if found != Some(*public) {
-            out.push(Difference::Peer(key.0.clone(), key.1, found));
+    for (key, peer) in &desired.wireguard {
+        let found = seen.wireguard.get(key);
+        if found != Some(&peer.addresses) {
+            out.push(Difference::Peer(key.0.clone(), key.1, found.cloned()));
         }
     }
     let strange = seen.wireguard.iter().filter(|(key, _)| !desired.wireguard.contains_key(*key));
-    out.extend(strange.map(|(key, public)| Difference::Peer(key.0.clone(), key.1, Some(*public))));
+    out.extend(strange.map(|(key, found)| Difference::Peer(key.0.clone(), key.1, Some(found.clone()))));
     for (key, entry) in &desired.fdb {
         let found = seen.fdb.get(key).copied();
         if found != Some(*entry) {
@@ -272,10 +273,10 @@ pub fn unlearn(applied: &mut NetnsState, found: &[Difference]) {
                     None => _ = applied.fdb.remove(&key),
                 }
             }
-            Difference::Peer(dev, addr, found) => {
-                let key = (dev.clone(), *addr);
-                match found {
-                    Some(public) => _ = applied.wireguard.insert(key, *public),
+            Difference::Peer(dev, key, found) => {
+                let key = (dev.clone(), *key);
+                match found.clone() {
+                    Some(addresses) => _ = applied.wireguard.insert(key, TunnelPeer { addresses, ..TunnelPeer::default() }),
                     None => _ = applied.wireguard.remove(&key),
                 }
             }

@@ -8,6 +8,7 @@ use skep_types::entry::backend_changes;
 use skep_types::list::{ItemChange, List, optional_changes};
 use skep_types::net::Pairing;
 use skep_types::spec::Protocol;
+use skep_types::underlay::TunnelStage;
 use skep_types::{IpNet, Ipv4Net, Ipv6Net, NodeId};
 
 use crate::instance::Instance;
@@ -28,7 +29,7 @@ pub const IPV6_MTU: u32 = 1280;
 pub struct SwarmMember {
     /// ID of the node.
     pub node: NodeId,
-    /// Underlay address: the source of its VXLAN packets.
+    /// Underlay address, to which other nodes send.
     pub addr: Ipv4Addr,
     /// MTU of the underlay.
     pub mtu: u32,
@@ -350,7 +351,7 @@ impl SwarmMember {
     /// overhead of VXLAN and encryption.
     #[must_use]
     pub fn overlay_mtu(&self, view: &OverlayView) -> u32 {
-        view.mtu.unwrap_or(self.mtu).saturating_sub(overhead(view.encrypted))
+        view.mtu.unwrap_or(self.mtu).saturating_sub(overhead(view.encrypted || self.seals_all()))
     }
 
     /// MTU of the ingress network, calculated in the same way.
@@ -360,10 +361,21 @@ impl SwarmMember {
         mtu.unwrap_or(self.mtu).saturating_sub(overhead(self.seals_mesh()))
     }
 
-    /// True if the ingress network is encrypted.
+    /// True if the packets of the ingress network take the tunnel.
     #[must_use]
     pub fn seals_mesh(&self) -> bool {
-        self.plane.ingress.as_ref().is_some_and(|view| view.encrypted)
+        self.seals_all() || self.plane.ingress.as_ref().is_some_and(|view| view.encrypted)
+    }
+
+    /// True if the packets of all networks take the tunnel.
+    #[must_use]
+    pub fn seals_all(&self) -> bool {
+        self.plane.underlay.stage >= TunnelStage::Used
+    }
+
+    /// Source address of the VXLAN packets.
+    pub(crate) fn source(&self) -> Ipv4Addr {
+        self.plane.underlay.source(self.addr)
     }
 }
 

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use skep_types::net::Pairing;
+use skep_types::underlay::{Nat, TunnelStage};
 use skep_types::{IpNet, Ipv4Net, Ipv6Net, NodeId};
 
 use crate::arrival;
@@ -16,8 +17,10 @@ use crate::instance::Instance;
 use crate::state::{Link, LinkAddress, LinkKind, Mac, NetnsState, PortMode, Route};
 use crate::version::IpVersion;
 
+mod members;
 mod mesh;
 mod ports;
+pub mod probes;
 mod remote;
 mod tables;
 pub mod tunnel;
@@ -40,8 +43,7 @@ pub(crate) fn vxlan_port(member: &SwarmMember) -> u16 {
     if member.plane.data_path_port == 0 { 4789 } else { member.plane.data_path_port }
 }
 
-/// UDP port that must be open between nodes for the ingress network: the VXLAN port, or the tunnel port if the network
-/// is encrypted.
+/// UDP port that must be open between nodes for the ingress network: that of VXLAN, or that of the tunnel.
 #[must_use]
 pub fn mesh_port(member: &SwarmMember) -> u16 {
     if member.seals_mesh() { tunnel::port(member) } else { vxlan_port(member) }
@@ -71,14 +73,17 @@ pub fn host(facts: &Facts) -> NetnsState {
 pub(crate) struct Kept {
     /// The inputs on which all results depend.
     basis: (Instance, Option<NodeId>, Option<Pairing>),
+    /// The same for the way to other nodes: the stage, this node's translation, and the relay.
+    way: Option<(TunnelStage, Nat, Option<NodeId>)>,
     remote: remote::RemoteEntries,
     ports: BTreeMap<IpVersion, ports::PortMaps>,
 }
 
 pub(crate) fn plan(facts: &Facts, kept: &mut Kept) -> NetnsState {
     let basis = (facts.instance, facts.member.as_ref().map(|member| member.node), facts.mesh_pairing().copied());
-    if kept.basis != basis {
-        *kept = Kept { basis, ..Kept::default() };
+    let way = facts.member.as_ref().map(|member| member.plane.underlay).map(|own| (own.stage, own.path.nat, own.relay));
+    if kept.basis != basis || kept.way != way {
+        *kept = Kept { basis, way, ..Kept::default() };
     }
     let mut state = NetnsState::default();
     for bridge in &facts.bridges {
@@ -110,6 +115,7 @@ pub(crate) fn plan(facts: &Facts, kept: &mut Kept) -> NetnsState {
     if let Some(member) = &facts.member {
         kept.remote.follow(facts, member);
         add_mesh(facts, member, kept, &mut state);
+        probes::add(facts, member, &mut state);
         tunnel::add(facts, member, &kept.remote, &mut state);
     }
     tables::add(facts, &kept.remote, &mut state);
@@ -179,7 +185,8 @@ fn add_mesh(facts: &Facts, member: &SwarmMember, kept: &mut Kept, state: &mut Ne
     };
     let mesh = facts.instance.mesh();
     let dev = || mesh.clone();
-    let kind = LinkKind::Vxlan { id: view.vni, local: member.addr, port: frames_port(member, view.encrypted), answers: false };
+    let port = frames_port(member, view.encrypted);
+    let kind = LinkKind::Vxlan { id: view.vni, local: member.source(), port, answers: false, learns: false };
     let mtu = Some(member.mesh_mtu());
     let link = Link { kind, mtu, mac: Some(Mac::of(own)), master: None, mode: PortMode::Usual };
     state.links.insert(dev(), link);

@@ -62,7 +62,13 @@ impl Instance {
         self.name("sking")
     }
 
-    /// Name of the WireGuard link for encrypted networks.
+    /// Name of the VXLAN device for probes.
+    #[must_use]
+    pub fn probes(self) -> String {
+        self.name("skpr")
+    }
+
+    /// Name of the WireGuard link.
     #[must_use]
     pub fn tunnel(self) -> String {
         self.name("skwg")
@@ -108,7 +114,7 @@ pub fn is_daemon_link(name: &str) -> bool {
     let is_id = |id: &str| id.len() == 12 && id.bytes().all(|b| b.is_ascii_hexdigit());
     let network = name.strip_prefix("br-").or(name.strip_prefix("dm-"));
     let container = name.strip_prefix('v').and_then(|rest| rest.get(1..));
-    let device = |instance: Instance| name == instance.mesh() || name == instance.tunnel();
+    let device = |instance: Instance| name == instance.mesh() || name == instance.tunnel() || name == instance.probes();
     network.or(container).is_some_and(is_id) || is_default_bridge(name) || name == UNNAMED || Instance::all().any(device)
 }
 

@@ -11,9 +11,10 @@
 use std::net::IpAddr;
 
 use imbl::OrdMap;
-use skep_types::dataplane::{OverlayEndpoint, Peer};
+use skep_types::dataplane::{DataPlane, OverlayEndpoint};
 use skep_types::list::List;
 use skep_types::net::Pairing;
+use skep_types::underlay::TunnelStage;
 
 use crate::facts::{EndpointNetwork, Facts};
 use crate::host;
@@ -41,7 +42,7 @@ pub(crate) fn plan(facts: &Facts, id: &str, kept: &mut Entries) -> Option<NetnsS
     let mtu = Some(member.overlay_mtu(view));
     let mut state = NetnsState::default();
     let port = host::frames_port(member, view.encrypted);
-    let kind = LinkKind::Vxlan { id: view.vni, local: member.addr, port, answers: !bridged };
+    let kind = LinkKind::Vxlan { id: view.vni, local: member.source(), port, answers: !bridged, learns: false };
     let mut vxlan = Link { kind, mtu, mac: None, master: None, mode: PortMode::Usual };
     if bridged {
         // The bridge needs a fixed Ethernet address. Otherwise it takes that of one of its ports, and the kernel
@@ -57,7 +58,7 @@ pub(crate) fn plan(facts: &Facts, id: &str, kept: &mut Entries) -> Option<NetnsS
         }
     }
     state.links.insert(VXLAN.to_owned(), vxlan);
-    kept.follow(&member.plane.peers, &view.endpoints, facts.pairing(view).copied(), bridged);
+    kept.follow(&member.plane, &view.endpoints, facts.pairing(view).copied(), bridged);
     Some(NetnsState { neighbours: kept.neighbours.clone(), fdb: kept.fdb.clone(), ..state })
 }
 
@@ -66,24 +67,30 @@ pub(crate) fn plan(facts: &Facts, id: &str, kept: &mut Entries) -> Option<NetnsS
 pub(crate) struct Entries {
     pairing: Option<Pairing>,
     bridged: bool,
+    stage: TunnelStage,
     endpoints: Locations<OverlayEndpoint>,
     neighbours: OrdMap<(String, IpAddr), Mac>,
     fdb: OrdMap<(String, Mac), FdbEntry>,
 }
 
 impl Entries {
-    fn follow(&mut self, peers: &List<Peer>, endpoints: &List<OverlayEndpoint>, pairing: Option<Pairing>, bridged: bool) {
-        if self.pairing != pairing || self.bridged != bridged {
-            *self = Self { pairing, bridged, ..Self::default() };
+    fn follow(&mut self, plane: &DataPlane, endpoints: &List<OverlayEndpoint>, pairing: Option<Pairing>, bridged: bool) {
+        let stage = plane.underlay.stage;
+        if self.pairing != pairing || self.bridged != bridged || self.stage != stage {
+            *self = Self { pairing, bridged, stage, ..Self::default() };
         }
         let neighbour_dev = if bridged { BRIDGE } else { VXLAN };
-        for moved in self.endpoints.follow(endpoints, peers) {
+        for moved in self.endpoints.follow(endpoints, &plane.peers) {
             let mac = Mac::of(moved.addr);
             let six = pairing.and_then(|pairing| pairing.to_v6(moved.addr)).map(IpAddr::from);
             for addr in six.into_iter().chain([IpAddr::from(moved.addr)]) {
                 set(&mut self.neighbours, (neighbour_dev.to_owned(), addr), moved.new.is_some().then_some(mac));
             }
-            set(&mut self.fdb, (VXLAN.to_owned(), mac), moved.new.map(|peer| FdbEntry { dst: peer.addr, bridged }));
+            set(
+                &mut self.fdb,
+                (VXLAN.to_owned(), mac),
+                moved.new.map(|peer| FdbEntry { dst: plane.underlay.destination(&peer), bridged }),
+            );
         }
     }
 }

@@ -119,17 +119,18 @@ pub const UNNAMED: &str = "sk-new";
 pub enum LinkKind {
     /// A learning bridge.
     Bridge,
-    /// A VXLAN device. Its packets leave through the daemon's namespace, even if the device is in another one. It does
-    /// not learn addresses: Skep sets its forwarding entries.
+    /// A VXLAN device. Its packets leave through the daemon's namespace, even if the device is in another one.
     Vxlan {
         /// VXLAN network identifier.
         id: u32,
-        /// Source address of the packets.
+        /// Source address of the packets. 0.0.0.0 lets the host choose.
         local: Ipv4Addr,
         /// UDP port.
         port: u16,
         /// True if the device answers ARP and neighbour solicitations itself instead of forwarding them.
         answers: bool,
+        /// True if it learns its forwarding entries. Otherwise Skep sets them.
+        learns: bool,
     },
     /// A WireGuard link with the peers in [`NetnsState::wireguard`].
     WireGuard {
@@ -314,6 +315,21 @@ pub struct FdbEntry {
     pub bridged: bool,
 }
 
+/// A peer of a WireGuard link.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct TunnelPeer {
+    /// Where its first packets are sent. WireGuard then follows the source of its answers, so only `addresses` can be compared with
+    /// a link.
+    pub endpoint: Option<Ipv4Addr>,
+    /// The destinations that lead to it, and the only sources that it may use.
+    pub addresses: BTreeSet<Ipv4Addr>,
+    /// True if regular packets keep a router open for it.
+    pub keeps_alive: bool,
+}
+
+/// The addresses of the peers that WireGuard links have, by link and key.
+pub type FoundPeers = BTreeMap<(String, PublicKey), BTreeSet<Ipv4Addr>>;
+
 /// All objects of Skep in one network namespace.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct NetnsState {
@@ -329,9 +345,8 @@ pub struct NetnsState {
     pub neighbours: OrdMap<(String, IpAddr), Mac>,
     /// Forwarding entries of VXLAN links by link and Ethernet address.
     pub fdb: OrdMap<(String, Mac), FdbEntry>,
-    /// Peers of WireGuard links by link and address. The address is both the peer's endpoint and the only destination
-    /// allowed through it.
-    pub wireguard: OrdMap<(String, Ipv4Addr), PublicKey>,
+    /// Peers of WireGuard links by link and key.
+    pub wireguard: OrdMap<(String, PublicKey), TunnelPeer>,
     /// Files below `/proc/sys` by relative path. Missing files are skipped.
     pub sysctls: BTreeMap<String, String>,
     /// nftables tables.

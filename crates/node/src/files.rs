@@ -1,4 +1,4 @@
-//! The swarm state on this host's disk: `state.json`, `certificates/`, `raft/` and `worker/`.
+//! The swarm state on this host's disk: `state.json`, `certificates/`, `raft/` and `worker/`. Only `host.key` stays when it leaves.
 //!
 //! `state.json` completes the attempt to join a swarm, and `worker/` exists only together with it. A directory with neither is incomplete
 //! and is deleted. Only root can read the files with keys.
@@ -19,6 +19,7 @@ use skep_types::{ClusterId, NodeId};
 const ROOT: &str = "swarm-root-ca.crt";
 const KEYS: &str = "swarm-node.key";
 const CHAIN: &str = "swarm-node.crt";
+const HOST_KEY: &str = "host.key";
 
 /// Content of `state.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,6 +46,12 @@ pub(crate) struct NodeRecord {
     /// Pace of the swarm when this node joined.
     #[serde(default)]
     pub(crate) pace: Pace,
+    /// The host has had the address of its data path. Otherwise a router translates it.
+    #[serde(default)]
+    pub(crate) has_had_address: bool,
+    /// The reason why this machine must not run as its node. Usually empty.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) refusal: String,
 }
 
 #[derive(Debug, Clone)]
@@ -173,7 +180,23 @@ impl NodeFiles {
         write(&self.certificates().join(CHAIN), chain.as_bytes(), 0o644)
     }
 
-    /// Removes all files. The host is a member until the state file is gone. Missing files are ignored.
+    /// Reads the key of the host (PEM).
+    pub(crate) fn host_key(&self) -> std::io::Result<String> {
+        std::fs::read_to_string(self.0.join(HOST_KEY))
+    }
+
+    pub(crate) fn save_host_key(&self, pem: &str) -> std::io::Result<()> {
+        write(&self.0.join(HOST_KEY), pem.as_bytes(), 0o600)
+    }
+
+    pub(crate) fn remove_host_key(&self) -> std::io::Result<()> {
+        match std::fs::remove_file(self.0.join(HOST_KEY)) {
+            Err(e) if e.kind() != std::io::ErrorKind::NotFound => Err(e),
+            _ => Ok(()),
+        }
+    }
+
+    /// Removes all files of the swarm. The host is a member until the state file is gone. Missing files are ignored.
     pub(crate) fn wipe(&self) -> std::io::Result<()> {
         let ignore = |r: std::io::Result<()>| match r {
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(()),

@@ -23,13 +23,17 @@ use crate::files::NodeRecord;
 use crate::keys::Keys;
 use crate::node::{MembershipView, NodeContext, addresses, raft_id};
 use crate::running::{ManagerPart, PeerServer, RunningNode, start_agent};
-use crate::{repair, watch};
+use crate::{address, identity, repair, watch};
 
 /// Max duration of a join, as in Docker.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Max time that a new manager waits for its first session.
 const FIRST_SESSION: Duration = Duration::from_secs(3);
+
+/// Max time for which a host waits until its former node is down, and the pause between its requests.
+const FORMER_DOWN: Duration = Duration::from_secs(6);
+const ASK_AGAIN: Duration = Duration::from_millis(500);
 
 /// Timeout for removing a node whose join failed.
 const FORGET: Duration = Duration::from_secs(3);
@@ -78,7 +82,7 @@ pub(crate) async fn attempt(
 ) -> Result<NodeId, ControlError> {
     let mut slot = shared.running.lock().await;
     if slot.is_some() || shared.view().state != LocalState::Inactive {
-        return Err(already_in_swarm(&shared.view().error));
+        return Err(already_in_swarm(&shared.view().problem()));
     }
     // The directory was created when the daemon started. Creating it again would hide that the daemon's other files are also
     // missing.
@@ -120,6 +124,7 @@ async fn found(shared: &Arc<NodeContext>, r: InitRequest) -> Result<RunningNode,
     let pki = |e: skep_pki::PkiError| internal("create certificates", e);
     let now = SystemTime::now();
     let mut spec = r.spec;
+    skep_manager::check_labels(&spec.labels)?;
     let given = std::mem::take(&mut spec.ca);
     spec.ca.force_rotate = given.force_rotate;
     let root = if given.signing_cert.is_empty() && given.signing_key.is_empty() {
@@ -141,6 +146,7 @@ async fn found(shared: &Arc<NodeContext>, r: InitRequest) -> Result<RunningNode,
         // Lower than any version that the replicated state assigns.
         unlock_version: Version(1),
         pace: Pace::FASTEST,
+        is_copy: false,
     };
     let keys = Keys::new(root.cert_pem().to_owned(), &cert, key)?;
     let mut disk = NodeRecord {
@@ -156,6 +162,8 @@ async fn found(shared: &Arc<NodeContext>, r: InitRequest) -> Result<RunningNode,
         raft_joined: true,
         managers: vec![],
         pace: cert.pace,
+        has_had_address: address::is_own(data_path),
+        refusal: String::new(),
     };
     let tls = enter(shared, &keys)?;
     let part = ManagerPart::start(shared, &disk, &keys, &tls).await?;
@@ -209,6 +217,9 @@ pub(crate) async fn join(shared: &Arc<NodeContext>, r: JoinRequest) -> Result<No
     let admitted = OnceLock::new();
     let result = attempt(shared, enter_by_token(shared, r, &admitted)).await;
     if let (Err(_), Some(a)) = (&result, admitted.get()) {
+        if let Some(Err(error)) = a.host_key.as_ref().map(|pem| shared.files.save_host_key(pem)) {
+            tracing::warn!(%error, "swarm: cannot return to the former key of this host");
+        }
         // If no manager is reachable, the node remains in the list as down and the operator can remove it.
         let _ = tokio::time::timeout(FORGET, a.remove()).await;
     }
@@ -219,6 +230,8 @@ pub(crate) async fn join(shared: &Arc<NodeContext>, r: JoinRequest) -> Result<No
 struct Admitted {
     tls: Tls,
     managers: Vec<String>,
+    /// The key by which they know the host until its first session.
+    host_key: Option<String>,
 }
 
 impl Admitted {
@@ -255,9 +268,31 @@ async fn enter_by_token(
     }
     let token = JoinToken::parse(&r.token).map_err(invalid)?;
     let (key, csr) = skep_pki::key_pair().map_err(|e| internal("create key", e))?;
-    let request =
-        CertificateRequest { csr, token: r.token.trim().to_owned(), availability: r.availability, expired: String::new() };
-    let (root, cert) = certificate(&remotes, &token, &request).await?;
+    let returning = identity::proof(shared, &csr).await?;
+    let mut request = CertificateRequest {
+        csr,
+        token: r.token.trim().to_owned(),
+        availability: r.availability,
+        expired: String::new(),
+        returning,
+    };
+    let end = tokio::time::Instant::now() + FORMER_DOWN;
+    let (root, cert) = loop {
+        match certificate(&remotes, &token, &request).await {
+            Err(error) if error.code == Code::Conflict && request.returning.is_some() => {
+                tokio::time::sleep(ASK_AGAIN).await;
+                if tokio::time::Instant::now() > end {
+                    // This machine is a clone with the same name.
+                    identity::forget(shared)?;
+                    request.returning = None;
+                }
+            }
+            answer => break answer?,
+        }
+    };
+    if cert.is_copy {
+        identity::forget(shared)?;
+    }
     let mut disk = NodeRecord {
         node: cert.node,
         cluster: cert.cluster,
@@ -272,11 +307,13 @@ async fn enter_by_token(
         // Their IDs are learned in the first session.
         managers: remotes.iter().map(|a| (NodeId::default(), a.clone())).collect(),
         pace: cert.pace,
+        has_had_address: address::is_own(data_path),
+        refusal: String::new(),
     };
     let keys = Keys::new(root, &cert, key)?;
     let tls = Tls::new(&keys.credentials()).map_err(|e| internal("use certificates", e))?;
     // This function runs once per attempt.
-    let _ = admitted.set(Admitted { tls: tls.clone(), managers: remotes.clone() });
+    let _ = admitted.set(Admitted { tls: tls.clone(), managers: remotes.clone(), host_key: identity::stored(shared) });
     keys.save(&shared.files)?;
     let mut part = None;
     if disk.role == Role::Manager {
@@ -290,6 +327,10 @@ async fn enter_by_token(
         }
         disk.raft_joined = true;
         part = Some(p);
+    }
+    // The agent draws a new key. With the old one, an earlier copy of this disk could take the node while it is down, with old files.
+    if let Err(error) = identity::forget(shared) {
+        tracing::warn!(%error, "swarm: this host keeps its key");
     }
     let running = finish(shared, disk, keys, tls, part).await?;
     // `node ls` shows the node as ready once a manager has accepted its session. A new manager has joined in any case.

@@ -193,6 +193,7 @@ mod tests {
 
     fn cert(role: Role, unlock: &str, version: u64) -> IssuedCertificate {
         IssuedCertificate {
+            is_copy: false,
             node: NodeId(1),
             cluster: ClusterId(1),
             role,

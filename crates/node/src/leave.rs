@@ -64,6 +64,9 @@ pub(crate) async fn leave(shared: &Arc<NodeContext>, force: bool) -> Result<(), 
             m.stop().await;
         }
     }
+    if shared.files.load().is_ok_and(|disk| disk.is_some_and(|disk| !disk.refusal.is_empty())) {
+        crate::identity::forget(shared)?;
+    }
     // The files are removed first, so that after a crash the host is no longer in a swarm.
     shared.files.wipe().map_err(|e| internal("empty swarm directory", e))?;
     shared.set_view(|v| *v = MembershipView::default());

@@ -13,6 +13,7 @@ mod backup;
 mod error;
 mod files;
 mod follow;
+mod identity;
 mod images;
 mod join;
 mod keys;
@@ -20,6 +21,7 @@ mod leave;
 mod local;
 mod lock;
 mod node;
+mod renew;
 mod repair;
 mod resume;
 mod role;
@@ -29,6 +31,7 @@ mod volumes;
 mod watch;
 
 pub use node::{ManagerExtensions, SwarmNode};
+pub use skep_agent::Underlay;
 /// Functions of the daemon that managers use.
 pub use skep_manager::{
     AlertSender, AuthorityError, CertificateAuthority, Misdirected, PlacedOrder, Prober, RenewalAdvice, ScaleSources,

@@ -6,8 +6,9 @@ use std::path::Path;
 use std::sync::{Arc, Mutex as StdMutex};
 
 use async_recursion::async_recursion as boxed;
-use skep_agent::Executor;
+use skep_agent::{Executor, Underlay};
 use skep_manager::{AlertSender, CertificateAuthority, Manager, Prober, ScaleSources, SecretDrivers, SwarmBackups};
+use skep_types::certificate::RenewRequest;
 use skep_types::container::Event;
 use skep_types::control::{
     ControlError, ControlRequest, ControlResponse, InitRequest, JoinRequest, LocalState, RestoreRequest, SwarmInfo, SwarmStatus,
@@ -28,7 +29,7 @@ use crate::error::{
 use crate::files::NodeFiles;
 use crate::local::LocalSlot;
 use crate::running::RunningNode;
-use crate::{address, backup, join, leave, lock, repair, resume, runtime};
+use crate::{address, backup, join, leave, lock, renew, repair, resume, runtime};
 
 /// Max swarm events buffered for a receiver. A slower receiver misses events.
 const EVENTS: usize = 1024;
@@ -43,6 +44,8 @@ pub(crate) struct MembershipView {
     pub(crate) manager: Option<Arc<Manager>>,
     pub(crate) managers: Vec<(NodeId, String)>,
     pub(crate) error: String,
+    /// A problem with an address, which the host survives.
+    pub(crate) notice: String,
     /// True if this host's certificate has expired.
     pub(crate) expired: bool,
     /// Certificates for connections to other nodes.
@@ -50,6 +53,11 @@ pub(crate) struct MembershipView {
 }
 
 impl MembershipView {
+    /// Returns the problem of this node with its remedy, or an empty text.
+    pub(crate) fn problem(&self) -> String {
+        if self.error.is_empty() { self.notice.clone() } else { self.error.clone() }
+    }
+
     /// True if the managers list this node as one of them. The certificate of a former manager remains valid until it expires, so the
     /// role in it is not sufficient.
     pub(crate) fn is_manager(&self, node: NodeId) -> bool {
@@ -60,6 +68,8 @@ impl MembershipView {
 pub(crate) struct NodeContext {
     pub(crate) files: NodeFiles,
     pub(crate) executor: Arc<dyn Executor>,
+    /// The network between the hosts.
+    pub(crate) underlay: Option<Arc<dyn Underlay>>,
     /// Swarm events reported by this host's manager.
     pub(crate) events: broadcast::Sender<Event>,
     /// Source of secrets that have a driver.
@@ -104,6 +114,7 @@ impl NodeContext {
                 manager: r.manager.as_ref().map(|m| m.manager.clone()),
                 managers: r.agent.managers(),
                 error: error.to_owned(),
+                notice: String::new(),
                 expired: false,
                 tls: Some(r.tls.clone()),
             };
@@ -171,11 +182,11 @@ impl SwarmNode {
     /// reason.
     #[boxed]
     pub async fn open(dir: &Path, executor: Arc<dyn Executor>) -> Result<Self, ControlError> {
-        Self::open_at(dir, executor, &[], ManagerExtensions::default()).await
+        Self::open_at(dir, executor, None, ManagerExtensions::default()).await
     }
 
-    /// Like [`SwarmNode::open`], but with the host's interfaces (name and address). An advertised address that the
-    /// operator did not specify follows them. `extensions` are used while this host is a manager.
+    /// Like [`SwarmNode::open`], but with the host's network. An advertised address that the
+    /// operator did not specify follows it. `extensions` are used while this host is a manager.
     ///
     /// # Errors
     /// See [`SwarmNode::open`].
@@ -183,7 +194,7 @@ impl SwarmNode {
     pub async fn open_at(
         dir: &Path,
         executor: Arc<dyn Executor>,
-        interfaces: &[(String, Ipv4Addr)],
+        underlay: Option<Arc<dyn Underlay>>,
         extensions: ManagerExtensions,
     ) -> Result<Self, ControlError> {
         std::fs::create_dir_all(dir).map_err(|e| internal("create swarm directory", e))?;
@@ -192,6 +203,7 @@ impl SwarmNode {
         let shared = Arc::new(NodeContext {
             files: files.clone(),
             executor,
+            underlay: underlay.clone(),
             events,
             secrets: extensions.secrets,
             scale_sources: extensions.scale_sources,
@@ -208,7 +220,7 @@ impl SwarmNode {
             // Remove the files of a failed attempt to join.
             Ok(None) => files.wipe().map_err(|e| internal("clean swarm directory", e))?,
             Ok(Some(mut disk)) => {
-                if let Some(moved) = address::moved(&disk, interfaces) {
+                if let Some(moved) = underlay.as_ref().and_then(|underlay| address::moved(&disk, &underlay.interfaces())) {
                     tracing::warn!(from = disk.advertise, to = moved.advertise, "swarm: the address of this host has changed");
                     files.save(&moved).map_err(|e| internal("write swarm state", e))?;
                     disk = moved;
@@ -221,6 +233,9 @@ impl SwarmNode {
                 tracing::error!(error, "swarm: cannot resume the previous state");
                 shared.set_view(|v| (v.state, v.role, v.error) = (LocalState::Error, Role::Manager, error));
             }
+        }
+        if let Some(underlay) = underlay {
+            tokio::spawn(address::follow(Arc::downgrade(&shared), underlay));
         }
         Ok(Self { shared })
     }
@@ -261,15 +276,14 @@ impl SwarmNode {
         lock::unlock(&self.shared, key).await
     }
 
-    /// Renews the certificate of a host after it has expired, using a join token for the host's role. The node keeps
-    /// its ID and role. `remote` is the manager to contact (`ip:port`); if it is empty, the known managers are used. A
-    /// manager without a token issues the certificate itself.
+    /// Renews the certificate of this host, and uses the new addresses in the request. The node keeps its ID and role. A manager without
+    /// a token issues the certificate itself.
     ///
     /// # Errors
     /// Returns the managers' error.
     #[boxed]
-    pub async fn renew(&self, token: &str, remote: &str) -> Result<(), ControlError> {
-        resume::renew_expired(&self.shared, token, remote).await
+    pub async fn renew(&self, request: RenewRequest) -> Result<(), ControlError> {
+        renew::renew(&self.shared, request).await
     }
 
     /// Returns the state of the managers. Without a leader, returns what this manager knows.
@@ -305,12 +319,12 @@ impl SwarmNode {
     pub fn info(&self) -> SwarmInfo {
         let v = self.shared.view();
         let mut info = SwarmInfo {
+            error: v.problem(),
             node_id: v.node,
             node_addr: v.addr,
             state: v.state,
             role: v.role,
             control_available: v.manager.is_some(),
-            error: v.error,
             managers: v.managers,
             ..SwarmInfo::default()
         };
@@ -470,11 +484,8 @@ impl SwarmNode {
     pub async fn stop(&self) {
         let running = self.shared.running.lock().await.take();
         self.shared.set_view(|v| *v = MembershipView::default());
-        if let Some(r) = running {
-            drop(r.agent);
-            if let Some(m) = r.manager {
-                m.stop().await;
-            }
+        if let Some(running) = running {
+            running.stop().await;
         }
     }
 }

@@ -18,7 +18,7 @@ use crate::join::{attempt, enter, finish, random_id};
 use crate::keys::Keys;
 use crate::node::{MembershipView, NodeContext, addresses, raft_id};
 use crate::running::{ManagerPart, PeerServer, RunningNode, start_agent};
-use crate::{resume, watch};
+use crate::{address, identity, resume, watch};
 
 /// Max time until the log of the stopped manager is released.
 const FREE: Duration = Duration::from_secs(5);
@@ -69,11 +69,12 @@ pub(crate) async fn force_new_cluster(shared: &Arc<NodeContext>, r: InitRequest)
 }
 
 async fn alone(shared: &Arc<NodeContext>, r: InitRequest, old: NodeRecord, keys: Keys) -> Result<RunningNode, ControlError> {
-    let mut disk = NodeRecord { raft_id: raft_id()?, raft_joined: true, ..old };
+    let mut disk = NodeRecord { raft_id: raft_id()?, raft_joined: true, refusal: String::new(), ..old };
     if !r.advertise_addr.is_empty() {
         let (listen, advertise, data_path) = addresses(&r.listen_addr, &r.advertise_addr, r.data_path_addr)?;
         (disk.listen, disk.advertise, disk.data_path) = (listen, advertise, Some(data_path));
         disk.advertise_from = r.advertise_from;
+        disk.has_had_address = address::is_own(data_path);
     }
     disk.data_path = r.data_path_addr.or(disk.data_path);
     disk.managers = vec![(disk.node, disk.advertise.clone())];
@@ -115,7 +116,8 @@ async fn from_backup(shared: &Arc<NodeContext>, r: RestoreRequest) -> Result<Run
     let (listen, advertise, data_path) = addresses(&r.listen_addr, &r.advertise_addr, r.data_path_addr)?;
     let pki = |e: skep_pki::PkiError| internal("create certificates", e);
     let (key, csr) = skep_pki::key_pair().map_err(pki)?;
-    let node = NodeId(random_id()?);
+    let hostname = shared.executor.describe().await.hostname;
+    let node = identity::existing(shared).and_then(|key| restored.node_of(key, &hostname)).unwrap_or(NodeId(random_id()?));
     let who = Identity { node, role: Role::Manager, cluster: c.id };
     let (issuer_cert, issuer_key, intermediate) = c.issuer();
     let root = RootCa::load(issuer_cert, issuer_key).map_err(pki)?.with_intermediate(intermediate);
@@ -128,6 +130,7 @@ async fn from_backup(shared: &Arc<NodeContext>, r: RestoreRequest) -> Result<Run
         unlock_key: c.unlock_key.clone(),
         unlock_version: c.meta.version,
         pace: Pace::FASTEST,
+        is_copy: false,
     };
     let keys = Keys::new(c.root_ca_cert.clone(), &cert, key)?;
     let disk = NodeRecord {
@@ -143,6 +146,8 @@ async fn from_backup(shared: &Arc<NodeContext>, r: RestoreRequest) -> Result<Run
         raft_id: raft_id()?,
         raft_joined: true,
         pace: cert.pace,
+        has_had_address: address::is_own(data_path),
+        refusal: String::new(),
     };
     let tls = enter(shared, &keys)?;
     let config = ManagerPart::config(shared, &disk, &keys, &tls)?;

@@ -13,7 +13,7 @@ use skep_wire::Tls;
 
 use crate::error::{LOCKED, expired, internal, invalid, locked, not_in_swarm};
 use crate::files::NodeRecord;
-use crate::join::{certificate, with_port};
+use crate::join::certificate;
 use crate::keys::{KeyError, Keys};
 use crate::node::NodeContext;
 use crate::running::{ManagerPart, PeerServer, RunningNode, start_agent};
@@ -96,6 +96,30 @@ pub(crate) fn watch_failure(shared: &Arc<NodeContext>, manager: &Arc<Manager>) {
     });
 }
 
+/// Stores another state, and starts the agent and the manager with it. Containers keep running.
+pub(crate) async fn restart_with(shared: &Arc<NodeContext>, disk: NodeRecord) -> Result<(), ControlError> {
+    let mut slot = shared.running.lock().await;
+    if shared.view().state == LocalState::Inactive {
+        return Err(not_in_swarm());
+    }
+    shared.files.save(&disk).map_err(|e| internal("write swarm state", e))?;
+    let keys = slot.as_ref().map(|running| running.keys.clone());
+    shared.set_view(|view| view.manager = None);
+    if let Some(running) = slot.take() {
+        running.stop().await;
+    }
+    let Err(obstacle) = resume_in(&mut slot, shared, disk.clone(), keys.as_ref().and_then(Keys::unlock_key)).await else {
+        return Ok(());
+    };
+    let may_pass = matches!(obstacle, Obstacle::Failed(_));
+    show(shared, &disk, obstacle);
+    drop(slot);
+    if may_pass {
+        resume_after_failure(shared, &disk, keys.as_ref().and_then(Keys::unlock_key)).await;
+    }
+    Ok(())
+}
+
 /// Starts the agent and the manager again. While this fails, the status shows the reason.
 async fn resume_after_failure(shared: &Arc<NodeContext>, disk: &NodeRecord, kek: Option<&UnlockKey>) {
     for attempt in 0..RESTART_ATTEMPTS {
@@ -139,9 +163,20 @@ pub(crate) fn has_expired(chain: &str) -> bool {
 
 /// Starts the agent and the manager from the stored state.
 pub(crate) async fn resume(shared: &Arc<NodeContext>, disk: NodeRecord, kek: Option<&UnlockKey>) -> Result<(), Obstacle> {
-    let mut slot = shared.running.lock().await;
+    resume_in(&mut *shared.running.lock().await, shared, disk, kek).await
+}
+
+async fn resume_in(
+    slot: &mut Option<RunningNode>,
+    shared: &Arc<NodeContext>,
+    disk: NodeRecord,
+    kek: Option<&UnlockKey>,
+) -> Result<(), Obstacle> {
     if slot.is_some() {
         return Ok(());
+    }
+    if !disk.refusal.is_empty() {
+        return Err(ControlError::new(Code::FailedPrecondition, disk.refusal).into());
     }
     let keys = Keys::open(&shared.files, kek).map_err(|e| match e {
         KeyError::Locked => Obstacle::Locked,
@@ -184,10 +219,7 @@ pub(crate) async fn resume(shared: &Arc<NodeContext>, disk: NodeRecord, kek: Opt
 pub(crate) async fn renew_alone(shared: &Arc<NodeContext>, kek: Option<&UnlockKey>) -> Result<(), ControlError> {
     let mut slot = shared.running.lock().await;
     let disk = shared.files.load().map_err(|e| internal("read swarm state", e))?.ok_or_else(not_in_swarm)?;
-    let keys = Keys::open(&shared.files, kek).map_err(|e| match e {
-        KeyError::Failed(e) => e,
-        KeyError::Locked | KeyError::WrongKey => locked(),
-    })?;
+    let keys = current_keys(shared, slot.as_ref(), kek)?;
     if disk.role == Role::Worker {
         return Err(invalid("a join token for this host's role is required: --token"));
     }
@@ -217,6 +249,12 @@ pub(crate) async fn renew_alone(shared: &Arc<NodeContext>, kek: Option<&UnlockKe
     restart(shared, &disk, kek).await
 }
 
+/// Returns the keys that this host uses, or else those on its disk.
+fn current_keys(shared: &NodeContext, running: Option<&RunningNode>, kek: Option<&UnlockKey>) -> Result<Keys, ControlError> {
+    let stored = || Keys::open(&shared.files, kek).map_err(|e| if let KeyError::Failed(e) = e { e } else { locked() });
+    running.map_or_else(stored, |running| Ok(running.keys.clone()))
+}
+
 /// Uses new keys without a restart.
 fn use_keys(shared: &NodeContext, r: &mut RunningNode, keys: Keys) -> Result<(), ControlError> {
     r.tls.replace(&keys.credentials()).map_err(|e| internal("use certificate", e))?;
@@ -234,25 +272,13 @@ async fn restart(shared: &Arc<NodeContext>, disk: &NodeRecord, kek: Option<&Unlo
 
 /// Requests a new certificate for this host after the old one has expired. The private key is kept because it proves
 /// the node's identity.
-pub(crate) async fn renew_expired(shared: &Arc<NodeContext>, token: &str, remote: &str) -> Result<(), ControlError> {
-    if shared.view().state == LocalState::Locked {
-        return Err(locked());
-    }
-    if token.is_empty() {
-        return renew_alone(shared, None).await;
-    }
+pub(crate) async fn renew_expired(shared: &Arc<NodeContext>, token: &str, remote: Option<&str>) -> Result<(), ControlError> {
     let mut slot = shared.running.lock().await;
     let disk = shared.files.load().map_err(|e| internal("read swarm state", e))?.ok_or_else(not_in_swarm)?;
-    let keys = match slot.as_ref() {
-        Some(r) => r.keys.clone(),
-        None => Keys::open(&shared.files, None).map_err(|e| match e {
-            KeyError::Failed(e) => e,
-            KeyError::Locked | KeyError::WrongKey => locked(),
-        })?,
-    };
+    let keys = current_keys(shared, slot.as_ref(), None)?;
     let remotes: Vec<String> = match remote {
-        "" => disk.managers.iter().map(|(_, a)| a.clone()).filter(|a| *a != disk.advertise).collect(),
-        one => vec![with_port(one)?],
+        None => disk.managers.iter().map(|(_, a)| a.clone()).filter(|a| *a != disk.advertise).collect(),
+        Some(one) => vec![one.to_owned()],
     };
     if remotes.is_empty() {
         return Err(invalid("no other manager is known: specify one as HOST:PORT"));
@@ -263,6 +289,7 @@ pub(crate) async fn renew_expired(shared: &Arc<NodeContext>, token: &str, remote
         token: token.trim().to_owned(),
         availability: disk.availability,
         expired: keys.chain().to_owned(),
+        returning: None,
     };
     let (root, cert) = certificate(&remotes, &parsed, &request).await?;
     if cert.node != disk.node {

@@ -34,7 +34,7 @@ pub(crate) async fn change(shared: &Arc<NodeContext>) {
 }
 
 async fn apply_role(shared: &Arc<NodeContext>, r: &mut RunningNode) -> Result<(), ControlError> {
-    let certificate = renew(shared, r).await?;
+    let certificate = renew(shared, r, None).await?;
     let write = |e: std::io::Error| internal("write swarm state", e);
     if certificate.role == Role::Manager && r.manager.as_ref().is_some_and(|m| *m.manager.removed().borrow()) {
         // The node was demoted and promoted again before this host noticed. Its old raft ID can no longer be used.
@@ -139,11 +139,11 @@ pub(crate) async fn due(shared: &Arc<NodeContext>) -> Option<SystemTime> {
     Some(at.unwrap_or(SystemTime::UNIX_EPOCH))
 }
 
-/// Renews the certificate. Open connections keep the old one.
-pub(crate) async fn renew_now(shared: &Arc<NodeContext>) -> Result<(), ControlError> {
+/// Renews the certificate at one manager, or else at the known ones. Open connections keep the old one.
+pub(crate) async fn renew_at(shared: &Arc<NodeContext>, manager: Option<&str>) -> Result<(), ControlError> {
     let mut slot = shared.running.lock().await;
     match slot.as_mut() {
-        Some(r) => renew(shared, r).await.map(|_| ()),
+        Some(r) => renew(shared, r, manager).await.map(|_| ()),
         None => Ok(()),
     }
 }
@@ -168,11 +168,17 @@ fn use_keys(shared: &Arc<NodeContext>, r: &mut RunningNode, keys: Keys) -> Resul
 }
 
 /// Requests a new certificate for a new key from the managers, one after another.
-async fn renew(shared: &Arc<NodeContext>, r: &mut RunningNode) -> Result<IssuedCertificate, ControlError> {
+async fn renew(shared: &Arc<NodeContext>, r: &mut RunningNode, only: Option<&str>) -> Result<IssuedCertificate, ControlError> {
     let (key, csr) = skep_pki::key_pair().map_err(|e| internal("create key", e))?;
-    let request = CertificateRequest { csr, token: String::new(), availability: r.disk.availability, expired: String::new() };
+    let request = CertificateRequest {
+        csr,
+        token: String::new(),
+        availability: r.disk.availability,
+        expired: String::new(),
+        returning: None,
+    };
     let mut last = internal("renew certificate", "no known managers");
-    let mut managers = r.agent.managers();
+    let mut managers = only.map_or_else(|| r.agent.managers(), |addr| vec![(Default::default(), addr.to_owned())]);
     // The manager of this host may just have been removed from the group. It would look for a leader first.
     managers.sort_by_key(|(node, _)| *node == r.disk.node);
     for (_, addr) in managers {

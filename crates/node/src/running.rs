@@ -1,14 +1,14 @@
 //! The components of a host that is in a swarm.
 
-use std::net::Ipv4Addr;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use skep_agent::{Agent, AgentConfig, AgentEvent, DirMemory, TlsUplink};
+use skep_agent::{Agent, AgentConfig, AgentEvent, DirMemory, HostFacts, TlsUplink};
 use skep_manager::{DirStorage, HostTimeZones, Manager, ManagerConfig, TlsLinks, Turns};
 use skep_types::control::{Code, ControlError};
 use skep_types::gossip::PORT;
+use skep_types::hostport;
 use skep_wire::{Server, SystemClock, Tls};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::mpsc;
@@ -16,6 +16,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use crate::SwarmNode;
+use crate::address::is_own;
 use crate::error::internal;
 use crate::files::NodeRecord;
 use crate::keys::Keys;
@@ -151,6 +152,16 @@ pub(crate) struct RunningNode {
     pub(crate) _peers: PeerServer,
 }
 
+impl RunningNode {
+    /// Stops all components. Files and containers are kept.
+    pub(crate) async fn stop(self) {
+        drop(self.agent);
+        if let Some(manager) = self.manager {
+            manager.stop().await;
+        }
+    }
+}
+
 /// Receives reports and volumes of other nodes, and sends them images. Stops when dropped.
 pub(crate) struct PeerServer(JoinHandle<()>);
 
@@ -195,6 +206,12 @@ pub(crate) async fn start_agent(
     if disk.role == skep_types::spec::Role::Manager {
         managers.push((disk.node, disk.advertise.clone()));
     }
+    let advertised = hostport::split(&disk.advertise).0.parse().ok();
+    let translated = disk.data_path.into_iter().chain(advertised).filter(|addr| !is_own(*addr));
+    // Another machine may have got an address that this host has lost.
+    let translated = translated.filter(|addr| !disk.has_had_address || disk.data_path != Some(*addr));
+    let listening = hostport::split(&disk.listen).0.parse().ok().filter(|addr: &IpAddr| !addr.is_unspecified());
+    tls.set_translated(translated.clone().map(IpAddr::from), listening.unwrap_or(Ipv4Addr::LOCALHOST.into()));
     let memory = DirMemory::open(&shared.files.worker()).map_err(|e| internal("create the agent's directory", e))?;
     let config = AgentConfig {
         node: disk.node,
@@ -206,6 +223,11 @@ pub(crate) async fn start_agent(
         pace: disk.pace,
         availability: disk.availability,
         executor: shared.executor.clone(),
+        host: HostFacts {
+            key: crate::identity::key(shared),
+            is_translated: translated.clone().any(|addr| disk.data_path == Some(addr)),
+            underlay: shared.underlay.clone(),
+        },
     };
     Ok(Agent::start(config).await)
 }

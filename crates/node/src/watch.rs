@@ -97,7 +97,7 @@ pub(crate) fn agent(shared: &Arc<NodeContext>, mut events: mpsc::Receiver<AgentE
             }
             let Some(due) = role::due(&shared).await else { return };
             if renewal.is_due(due) {
-                renewal.done(role::renew_now(&shared).await);
+                renewal.done(role::renew_at(&shared, None).await);
             }
             let Some(due) = role::due(&shared).await else { return };
             show_expiry(&shared).await;
@@ -141,6 +141,7 @@ async fn take(shared: &Arc<NodeContext>, event: AgentEvent) -> Result<(), Contro
             // The managers have rescheduled its tasks and do not request their removal.
             leave::clean_host(shared).await?;
         }
+        AgentEvent::Duplicate(original) => crate::identity::refuse(shared, &original).await?,
         AgentEvent::Renew => {}
     }
     Ok(())

@@ -8,6 +8,7 @@
 
 pub mod backup;
 pub mod calendar;
+pub mod encryption;
 pub mod hosts;
 mod labels;
 pub mod protect;

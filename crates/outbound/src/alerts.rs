@@ -140,6 +140,12 @@ impl AlertSender for HttpAlerts {
         // The body could repeat the address.
         Err(AlertFailure { text: format!("{host} answered {status}: {advice}"), retry_after })
     }
+
+    async fn publish(&self, url: &str, addresses: &[std::net::Ipv4Addr]) -> Result<(), String> {
+        let request = client().map_err(describe)?.post(url).header("content-type", "application/json");
+        let status = request.body(json!({"addresses": addresses}).to_string()).send().await.map_err(describe)?.status();
+        if status.is_success() { Ok(()) } else { Err(format!("it answered {status}")) }
+    }
 }
 
 #[cfg(test)]

@@ -31,6 +31,18 @@ pub struct EntryView {
     pub node_constraints: Vec<String>,
     /// The nodes that should accept requests.
     pub nodes: Vec<EntryNode>,
+    /// An address that one of them has.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub floating_address: Option<String>,
+    /// Name of that node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub floating_node: Option<String>,
+    /// The addresses that the address hook has accepted. Missing without a hook.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub published_addresses: Option<Vec<String>>,
+    /// The reason why it has not accepted the present ones.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub address_hook_error: String,
 }
 
 /// A route and its certificate.
@@ -107,6 +119,12 @@ pub struct EntrySettings {
     /// Constraints, separated by commas.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node_constraints: Option<String>,
+    /// An address that a node which works takes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub floating_address: Option<String>,
+    /// URL that gets the addresses of the nodes that work.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub address_hook: Option<String>,
 }
 
 /// The request for new certificates and keys. Exactly one field is set.

@@ -28,10 +28,25 @@ pub struct Status {
     pub snapshot: Snapshot,
     /// Size of the log.
     pub log_bytes: u64,
+    /// Encryption of all traffic between nodes. Older daemons do not report it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<Encryption>,
     /// All managers.
     pub managers: Vec<Manager>,
     /// Certificates of nodes.
     pub certificates: Vec<Certificate>,
+}
+
+/// The state of the encryption between nodes.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Encryption {
+    /// Neither the setting nor the addresses call for it.
+    Off,
+    /// Some nodes are not ready for it.
+    Starting,
+    /// Nodes accept no plain packets.
+    On,
 }
 
 /// Numbers of the managers that vote.
@@ -102,7 +117,7 @@ pub struct Certificate {
     pub seconds_left: u64,
 }
 
-/// The request to replace the expired certificate of this node.
+/// The request to replace the certificate of this node, and to use new addresses.
 #[derive(Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RenewBody {
@@ -110,6 +125,9 @@ pub struct RenewBody {
     pub join_token: String,
     /// Address of a manager.
     pub remote_addr: String,
+    /// New address or interface of this node.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub advertise_addr: String,
 }
 
 /// The losses of the swarm if one node failed.

@@ -2,6 +2,7 @@
 //! manager uses the same functions when it creates networks and services. Values in use are never returned; the store
 //! would also reject them.
 
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
@@ -81,7 +82,8 @@ pub fn ingress_subnet(store: &Store, pools: &[Ipv4Net], prefix: u8) -> Result<Ip
     if is_default(pools, prefix) && is_free { Ok(INGRESS) } else { subnet(store, pools, prefix) }
 }
 
-/// Returns the next free subnet with this prefix length. The pools are used in order, each one until it is full.
+/// Returns the next free subnet with this prefix length. The pools are used in order, each one until it is full. Containers could not
+/// reach the machines in a subnet of their hosts, so those come last.
 ///
 /// # Errors
 /// [`Exhausted::Subnets`].
@@ -89,8 +91,13 @@ pub fn subnet(store: &Store, pools: &[Ipv4Net], prefix: u8) -> Result<Ipv4Net, E
     // In Docker, the ingress network has the first subnet of the default pool. It stays free, so that user-defined networks get
     // the same subnets as in Docker.
     let start = |pool: &Ipv4Net| if is_default(pools, prefix) { pool.nth(1 << (32 - prefix)) } else { None };
-    let free = |pool: &Ipv4Net| subnet_of(store, *pool, prefix, start(pool).unwrap_or(pool.network().addr));
-    pools.iter().find_map(free).ok_or(Exhausted::Subnets)
+    let hosts = || store.nodes().map(|node| &node.description.network);
+    let links: BTreeSet<Ipv4Net> = hosts().flat_map(|host| &host.addresses).map(Ipv4Net::network).collect();
+    let routes = hosts().flat_map(|host| &host.routes).chain(&links).copied().collect();
+    let free = |avoided: &BTreeSet<Ipv4Net>| {
+        pools.iter().find_map(|pool| subnet_of(store, *pool, prefix, start(pool).unwrap_or(pool.network().addr), avoided))
+    };
+    [routes, links, BTreeSet::new()].iter().find_map(free).ok_or(Exhausted::Subnets)
 }
 
 /// Returns the next free IPv6 subnet of the swarm's unique local range (RFC 4193). The range is derived from the
@@ -133,15 +140,16 @@ pub fn side6(store: &Store, cluster: ClusterId, spec: &NetworkSpec, subnet: Ipv4
 }
 
 /// Returns the next free subnet of a pool, at or after the address `from`.
-fn subnet_of(store: &Store, pool: Ipv4Net, prefix: u8, from: Ipv4Addr) -> Option<Ipv4Net> {
+fn subnet_of(store: &Store, pool: Ipv4Net, prefix: u8, from: Ipv4Addr, avoided: &BTreeSet<Ipv4Net>) -> Option<Ipv4Net> {
     let mut at = u32::from(from);
     let last = u32::from(pool.broadcast());
     while at <= last {
         let candidate = Ipv4Net::new(Ipv4Addr::from(at), prefix);
-        let clash = store.networks().flat_map(|n| n.subnets()).find(|subnet| subnet.net.overlaps(&candidate));
+        let used = store.networks().flat_map(|n| n.subnets()).map(|subnet| subnet.net);
+        let clash = used.chain(avoided.iter().copied()).find(|subnet| subnet.overlaps(&candidate));
         let Some(clash) = clash else { return Some(candidate) };
         // Skip the whole conflicting network, and at least one candidate.
-        let past = u32::from(clash.net.broadcast()).max(u32::from(candidate.broadcast()));
+        let past = u32::from(clash.broadcast()).max(u32::from(candidate.broadcast()));
         let next = past.checked_add(1)?;
         let size = u32::from(candidate.broadcast()) - u32::from(candidate.network().addr);
         at = next.checked_add(size).map_or(u32::MAX, |x| x & !size);

@@ -227,7 +227,7 @@ fn node_inputs(node: &Node) -> impl PartialEq {
     );
     let labels =
         (node.spec.labels.clone(), description.engine_labels.clone(), description.generic.clone(), description.plugins.clone());
-    let state = (node.state, node.busy, node.replace_at);
+    let state = (node.state, node.busy, node.replace_at, node.underlay.is_cut_off);
     (state, node.spec.availability, node.role_name(), node.addr, node.ingress_addr.is_some(), host, labels)
 }
 

@@ -27,6 +27,7 @@ pub mod constraint;
 mod container;
 pub mod copies;
 mod create;
+mod cut_off;
 pub mod deploy;
 mod dirty;
 mod draft;
@@ -51,6 +52,7 @@ mod slot;
 pub mod stack;
 pub mod standby;
 pub mod transfers;
+pub mod underlay;
 pub mod volume;
 mod weight;
 
@@ -126,7 +128,10 @@ pub fn plan(store: &Store, dirty: &Dirty, readings: &LoadReadings, now: Time, id
     }
     allocate::ingress_addresses(&mut draft, &nodes);
     node_down::run(&mut draft, &nodes);
-    nodes.iter().for_each(|node| volume::follow_reports(&mut draft, *node));
+    for node in &nodes {
+        volume::follow_return(&mut draft, *node);
+        volume::follow_reports(&mut draft, *node);
+    }
     group::mark(store, &mut services, &mut slots);
     slots.retain(|(s, _)| !services.contains(s));
     // Give every service a share of the transaction, so that a large service does not delay the others.
@@ -161,7 +166,8 @@ pub fn plan(store: &Store, dirty: &Dirty, readings: &LoadReadings, now: Time, id
     draft.end_shares();
     services.extend(by_slot);
     // A node may have returned.
-    let others: Vec<ServiceId> = if nodes.is_empty() { Vec::new() } else { store.rebalanced().collect() };
+    let others: BTreeSet<ServiceId> =
+        if nodes.is_empty() { BTreeSet::new() } else { store.rebalanced().chain(cut_off::services(store)).collect() };
     for s in others.iter().filter(|s| !services.contains(s)).chain(&services) {
         rebalance::run(&mut draft, *s);
     }

@@ -66,7 +66,7 @@ pub enum Verdict {
 /// Returns the order for the source. `target` is the latest report of the target, which must accept the files first.
 #[must_use]
 pub fn source_order(store: &Store, state: &VolumeMove, reports: &Reports) -> Option<VolumeAction> {
-    let addr = || store.node(state.to)?.addr;
+    let addr = || store.node(state.to)?.dial_addr();
     let send = |goal| Some(VolumeAction::Send { to: state.to, addr: addr()?, goal });
     match state.step {
         MoveStep::Copying => reports.target.as_ref().and_then(|_| send(PassGoal::Copy)),

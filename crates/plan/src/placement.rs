@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skep_options::hosts;
-use skep_state::{ObjectKey, Store};
+use skep_state::{NodeTag, ObjectKey, Store};
 use skep_types::object::{Node, Service, Task, TaskState};
 use skep_types::reason::Wait;
 use skep_types::{NodeId, ServiceId, TaskId};
@@ -49,7 +49,8 @@ pub(crate) const FEW_NODES: usize = 64;
 /// The only nodes that can have more room than in the previous plan. `None` if any node can.
 type Changed<'a> = Option<&'a BTreeSet<NodeId>>;
 
-/// Ranks a node for a group: recent failures of this revision, tasks of the same service, all tasks. Lower is better.
+/// Ranks a node for a group: recent failures of this revision, tasks of the same service, all tasks. Lower is better. A node that is cut
+/// off has the most failures.
 type Rank = (u32, u32, u32, NodeId);
 
 /// Schedules the waiting tasks of the planned services, or of all services if resources may have become free.
@@ -233,6 +234,7 @@ impl Ranking {
         let history = draft.tables.cluster().and_then(|cluster| u32::try_from(cluster.spec.task_history_limit).ok());
         let min = history.map_or(MIN_FAILURES, |history| history.saturating_sub(1).clamp(1, MIN_FAILURES));
         failures.retain(|_, n| *n >= min);
+        failures.extend(draft.tables.nodes_with(NodeTag::CutOff).map(|node| (node.id, u32::MAX)));
         Self { service: group.service, failures }
     }
 

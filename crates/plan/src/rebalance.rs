@@ -1,8 +1,8 @@
 //! Rebalancing: moves running tasks of a replicated service to nodes that have fewer of them, for example after a node has returned. Users
 //! enable it with the label `skep.rebalance=on`, or request it once.
 //!
-//! One task moves at a time, in the update order of the service, and only while all others run. Tasks of services without the label never
-//! move.
+//! One task moves at a time, in the update order of the service, and only while all others run. Tasks of services without the label move
+//! only off nodes that are [cut off](crate::cut_off).
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use skep_types::{NodeId, ServiceId, Time};
 use crate::draft::Draft;
 use crate::placement::{Move, next_move, place_on};
 use crate::slot::{ended_on_its_own, read_slot};
-use crate::{Due, drain, has_stopped, is_node_lost};
+use crate::{Due, cut_off, drain, has_stopped, is_node_lost};
 
 /// A node on which a task of the service has ended gets no task of it for this time. A node that fails again and again would otherwise
 /// attract tasks each time.
@@ -65,7 +65,8 @@ pub fn check_label(spec: &ServiceSpec) -> Result<(), String> {
 pub(crate) fn run(draft: &mut Draft<'_>, id: ServiceId) {
     let Some(service) = draft.tables.service(id).cloned() else { return };
     let is_requested = service.rebalance.is_some();
-    if !is_requested && !skep_options::rebalances(&service.spec.labels) {
+    let cut_off = cut_off::source(&draft.tables, &service);
+    if !is_requested && !skep_options::rebalances(&service.spec.labels) && cut_off.is_none() {
         return;
     }
     if draft.is_full() {
@@ -79,14 +80,18 @@ pub(crate) fn run(draft: &mut Draft<'_>, id: ServiceId) {
     }
     let mut calm_at: Option<Time> = None;
     let accepts = |node| {
-        let until = busy_until(draft, &service, node, is_requested);
+        let until = busy_until(draft, &service, node, is_requested || cut_off.is_some());
         calm_at = calm_at.into_iter().chain(until).min();
-        until.is_none()
+        until.is_none() && draft.tables.node(node).is_some_and(|node| !node.underlay.is_cut_off)
     };
     let task = draft.tables.tasks_of_service(id).find(|task| task.is_desired());
     let has_tied_files =
         crate::group::partners(&draft.tables, &service).iter().any(|member| crate::volume::has_volumes(member));
-    let next = if has_tied_files { None } else { task.and_then(|task| next_move(draft, &service, task, accepts)) };
+    let next = match cut_off {
+        _ if has_tied_files => None,
+        Some(from) => cut_off::next_move(&draft.tables, &service, from, accepts),
+        None => task.and_then(|task| next_move(draft, &service, task, accepts)),
+    };
     match next {
         Some(next) => begin(draft, &service, next),
         None if is_requested => {

@@ -45,7 +45,7 @@ pub fn orders(store: &Store) -> BTreeMap<NodeId, StandbyOrders> {
     for service in store.with_standbys() {
         let Some(&settings) = store.options(service.id).standby() else { continue };
         for standby in &service.standbys {
-            let addr = store.node(standby.node).and_then(|node| node.addr);
+            let addr = store.node(standby.node).and_then(|node| node.dial_addr());
             for (node, is_primary) in [(standby.primary, true), (standby.node, false)] {
                 let (standby, service) = (standby.clone(), service.spec.name.clone());
                 all.entry(node).or_default().duties.push(StandbyDuty {

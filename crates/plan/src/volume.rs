@@ -10,6 +10,7 @@
 mod locate;
 mod migrations;
 mod records;
+mod returned;
 mod ties;
 
 use std::cmp::Reverse;
@@ -32,6 +33,7 @@ pub(crate) use migrations::adopt_stopped;
 pub use records::is_displaced;
 pub use records::record_at;
 pub(crate) use records::{adopt, claim, disputed_by, follow_reports, forget_left, record_found};
+pub(crate) use returned::follow_return;
 pub use ties::{Ties, User, names, needed_on, tied, users};
 pub(crate) use ties::{is_held, names_of, wait};
 

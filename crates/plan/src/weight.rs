@@ -67,6 +67,9 @@ fn reported(n: &Node) -> usize {
         + description.failing_services.iter().map(|name| name.len() + 8).sum::<usize>()
         + description.disk_warning.len()
         + description.warning.len()
+        + 40 * (description.network.addresses.len() + description.network.routes.len())
+        + 40 * (description.reach.silent.len() + description.reach.closed.len())
+        + description.host_key.map_or(0, |_| 2 * PART)
         + generic.chain(tls).chain(attached).sum::<usize>()
 }
 

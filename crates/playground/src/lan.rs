@@ -1,6 +1,6 @@
 //! Network of the playground: a bridge with the machine's own address, and a namespace with a veth pair for each host.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, flock};
@@ -23,11 +23,11 @@ use crate::{PlaygroundConfig, PlaygroundError};
 /// Directory to which namespaces are pinned, so that `ip netns` also lists them.
 const NETNS_DIR: &str = "/run/netns";
 /// The main routing table.
-const MAIN: u32 = 254;
+pub(crate) const MAIN: u32 = 254;
 /// The routing table with a host's own addresses.
 const LOCAL: u32 = 255;
 /// Name of a host's interface on the LAN.
-const INTERFACE: &str = "eth0";
+pub(crate) const INTERFACE: &str = "eth0";
 /// Address families of the traffic that [`Lan::cut`] drops.
 const FAMILIES: [Family; 2] = [Family::Ip, Family::Ip6];
 /// Sysctl that switches on the forwarding of packets.
@@ -41,8 +41,25 @@ pub struct Lan {
     pub(crate) net: LinuxNet,
 }
 
-fn link(kind: LinkKind, mac: Option<Mac>, master: Option<&str>) -> Link {
+pub(crate) fn link(kind: LinkKind, mac: Option<Mac>, master: Option<&str>) -> Link {
     Link { kind, mtu: None, mac, master: master.map(str::to_owned), mode: PortMode::Usual }
+}
+
+/// Returns the steps that give the interface of a host or router its address and its default route.
+pub(crate) fn address_steps(address: Ipv4Addr, gateway: Ipv4Addr) -> [NetworkStep; 4] {
+    let dev = || INTERFACE.to_owned();
+    [
+        NetworkStep::SetLink("lo".to_owned(), link(LinkKind::Given, None, None)),
+        NetworkStep::SetLink(dev(), link(LinkKind::Given, None, None)),
+        NetworkStep::AddAddress(LinkAddress { dev: dev(), net: Ipv4Net::new(address, 24).into() }),
+        NetworkStep::AddRoute(Route {
+            table: MAIN,
+            dest: IpVersion::V4.everything(),
+            gateway: Some(gateway.into()),
+            dev: dev(),
+            onlink: false,
+        }),
+    ]
 }
 
 pub(crate) fn ns(config: &PlaygroundConfig, host: &str) -> Ns {
@@ -116,7 +133,7 @@ impl Lan {
             ],
         )?;
         self.add_ipv6(&Ns::Host, ipv6);
-        Ok(())
+        self.contain(config)
     }
 
     /// Adds an IPv6 address, unless the machine does not support IPv6.
@@ -131,27 +148,20 @@ impl Lan {
     /// The kernel rejects an operation.
     pub fn plug(&self, config: &PlaygroundConfig, host: &PlaygroundHost) -> Result<(), PlaygroundError> {
         let ns = ns(config, &host.name);
-        self.net.create_ns(&ns).map_err(|e| PlaygroundError::host(format!("make the namespace of {}", host.name), e))?;
-        let kind = LinkKind::Veth { peer_ns: ns.clone(), peer_name: INTERFACE.to_owned(), peer_mac: Mac::of(host.address) };
-        self.apply(&Ns::Host, &[NetworkStep::AddLink(link_name(config, host), link(kind, None, Some(&config.bridge)))])?;
-        let default = Route {
-            table: MAIN,
-            dest: IpVersion::V4.everything(),
-            gateway: Some(config.machine().into()),
-            dev: INTERFACE.to_owned(),
-            onlink: false,
-        };
-        self.apply(
-            &ns,
-            &[
-                NetworkStep::SetLink("lo".to_owned(), link(LinkKind::Given, None, None)),
-                NetworkStep::SetLink(INTERFACE.to_owned(), link(LinkKind::Given, None, None)),
-                NetworkStep::AddAddress(LinkAddress { dev: INTERFACE.to_owned(), net: Ipv4Net::new(host.address, 24).into() }),
-                NetworkStep::AddRoute(default),
-            ],
-        )?;
-        let net = Ipv6Net::new(PlaygroundConfig::address6(host.address), 64).into();
-        self.add_ipv6(&ns, LinkAddress { dev: INTERFACE.to_owned(), net });
+        let edge = config.edge(host);
+        for ns in [&ns, &edge] {
+            self.net.create_ns(ns).map_err(|e| PlaygroundError::host(format!("make the namespace of {}", host.name), e))?;
+        }
+        let kind = LinkKind::Veth { peer_ns: edge.clone(), peer_name: INTERFACE.to_owned(), peer_mac: Mac::of(host.address) };
+        let port = Link { mtu: config.network.mtu(), ..link(kind, None, Some(&config.bridge)) };
+        self.apply(&Ns::Host, &[NetworkStep::AddLink(link_name(config, host), port)])?;
+        self.apply(&edge, &address_steps(host.address, config.machine()))?;
+        if edge == ns {
+            let net = Ipv6Net::new(PlaygroundConfig::address6(host.address), 64).into();
+            self.add_ipv6(&ns, LinkAddress { dev: INTERFACE.to_owned(), net });
+        } else {
+            self.plug_behind_router(config, host)?;
+        }
         if config.outside { Ok(()) } else { self.hide_name_servers(&ns) }
     }
 
@@ -197,7 +207,9 @@ impl Lan {
     /// Removes a host's veth pair and namespace. Continues past errors; missing parts are fine.
     pub fn unplug(&self, config: &PlaygroundConfig, host: &PlaygroundHost) {
         self.remove_link(link_name(config, host));
-        let _ = self.net.delete_ns(&ns(config, &host.name));
+        for ns in [ns(config, &host.name), config.edge(host)] {
+            let _ = self.net.delete_ns(&ns);
+        }
     }
 
     /// Removes the bridge.

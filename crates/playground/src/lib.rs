@@ -11,6 +11,7 @@ pub mod context;
 pub mod demo;
 pub mod host;
 pub mod lan;
+pub mod network;
 mod outside;
 pub mod resolver;
 pub mod state;
@@ -84,6 +85,8 @@ pub struct PlaygroundConfig {
     pub data: PathBuf,
     /// First three bytes of the LAN's addresses. The machine has .1, hosts start at .11.
     pub lan: [u8; 3],
+    /// The network between the hosts.
+    pub network: network::NetworkKind,
     /// Prefix of the hosts' namespaces.
     pub prefix: String,
     /// Name of the bridge, max 15 bytes.
@@ -113,6 +116,7 @@ impl PlaygroundConfig {
             run: run.into(),
             data: data.into(),
             lan: [10, 88, 77],
+            network: network::NetworkKind::Private,
             prefix: "skep-".to_owned(),
             bridge: "skep-lan".to_owned(),
             binary,
@@ -133,6 +137,7 @@ impl PlaygroundConfig {
             run: format!("/run/skep-t{number}").into(),
             data: data_dir.join(format!("skep-t{number}")),
             lan: [10, 89, number],
+            network: network::NetworkKind::Private,
             prefix: format!("skep-t{number}-"),
             bridge: format!("skep-lan{number}"),
             binary,

@@ -17,6 +17,9 @@ pub(crate) const FILE: &str = "state.json";
 pub struct PlaygroundState {
     /// Hosts of the playground.
     pub hosts: Vec<PlaygroundHost>,
+    /// The network between them.
+    #[serde(default)]
+    pub network: crate::network::NetworkKind,
     /// Directories that were created for the playground. Others existed before, and are not removed with it.
     #[serde(default)]
     pub created: Vec<PathBuf>,

@@ -57,7 +57,14 @@ impl Playground {
         let created: Vec<PathBuf> = [&config.data, &config.run].into_iter().filter(|dir| !dir.exists()).cloned().collect();
         create_dir(&config.data).map_err(fail)?;
         // Written first, so that everything is found after a crash.
-        PlaygroundState { hosts: hosts.clone(), created, unfinished: true, ..PlaygroundState::default() }.write(&config)?;
+        PlaygroundState {
+            hosts: hosts.clone(),
+            network: config.network,
+            created,
+            unfinished: true,
+            ..PlaygroundState::default()
+        }
+        .write(&config)?;
         create_dir(&config.run).map_err(fail)?;
         let made = Self { lan: Lan::open()?, place: config, hosts };
         match made.start_all().await {
@@ -99,7 +106,7 @@ impl Playground {
     /// [`PlaygroundError::NotUp`] if no playground is running.
     pub fn find(config: PlaygroundConfig) -> Result<Self, PlaygroundError> {
         let state = PlaygroundState::read(&config)?;
-        Ok(Self { lan: Lan::open()?, place: config, hosts: state.hosts })
+        Ok(Self { lan: Lan::open()?, place: config.on(state.network), hosts: state.hosts })
     }
 
     /// Starts all hosts with the data on their disks if none of them is running, as after a reboot of the machine.
@@ -169,8 +176,9 @@ impl Playground {
         let swarm = self.call(first, "GET", "/swarm", None).await?;
         for (host, number) in others.iter().zip(2usize..) {
             let role = if number <= managers { "Manager" } else { "Worker" };
+            let own = if self.place.network.is_at_home(host) { String::new() } else { host.address.to_string() };
             let join = json!({
-                "ListenAddr": "0.0.0.0:2377", "AdvertiseAddr": host.address.to_string(), "RemoteAddrs": [address],
+                "ListenAddr": "0.0.0.0:2377", "AdvertiseAddr": own, "RemoteAddrs": [address],
                 "JoinToken": swarm["JoinTokens"][role],
             });
             self.call(host, "POST", "/swarm/join", Some(&join)).await?;
@@ -284,6 +292,7 @@ pub fn down(config: &PlaygroundConfig) -> Result<bool, PlaygroundError> {
         Err(_) => PlaygroundState::unknown(config),
         Ok(state) => state,
     };
+    let config = &config.clone().on(state.network);
     let mut left = Vec::new();
     let mut note = |result: Result<(), PlaygroundError>| left.extend(result.err().map(|e| e.to_string()));
     for client in &state.clients {

@@ -52,6 +52,10 @@ impl AlertSender for SimAlerts {
         tokio::time::sleep(LATENCY).await;
         if is_alive() { Ok(()) } else { std::future::pending().await }
     }
+
+    async fn publish(&self, _: &str, _: &[std::net::Ipv4Addr]) -> Result<(), String> {
+        Err("the simulator has no address hook".to_owned())
+    }
 }
 
 /// Sends a request until a manager has executed it.

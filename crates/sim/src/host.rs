@@ -31,6 +31,7 @@ use crate::disks::{self, Disk, Disks};
 use crate::executor::SimExecutor;
 use crate::memory::SimMemory;
 use crate::net::Outlet;
+use crate::partitions::SimUnderlay;
 use crate::rng::Rng;
 use crate::world::World;
 
@@ -207,6 +208,7 @@ impl Host {
         let Some(c) = store.cluster() else { return Ok(()) };
         let token = if role == Role::Manager { &c.manager_token } else { &c.worker_token };
         let request = CertificateRequest {
+            returning: None,
             csr: REQUEST.into(),
             token: token.clone(),
             availability: Availability::Active,
@@ -298,7 +300,9 @@ impl Host {
         if who.role == Role::Manager {
             managers.push((node, self.addr.clone()));
         }
+        let underlay = || Arc::new(SimUnderlay { world: world.clone(), host: self.index, answered: Mutex::default() }) as _;
         let config = AgentConfig {
+            host: skep_agent::HostFacts { underlay: world.net.has_probes().then(underlay), ..Default::default() },
             node,
             memory: self.memory.clone(),
             uplink: Arc::new(outlet),
@@ -417,6 +421,9 @@ async fn watch(world: Arc<World>, index: usize, incarnation: u64, mut events: mp
             AgentEvent::Managers(m) => host.lock().managers = m,
             // Certificates are not simulated.
             AgentEvent::Roots(_) | AgentEvent::Renew => {}
+            AgentEvent::Duplicate(original) => {
+                world.check.broken(crate::Invariant::Convergence, format!("host {index} counts as a clone of {original}"));
+            }
             AgentEvent::Removed => {
                 host.lock().removed = true;
                 host.kill(false);

@@ -35,10 +35,16 @@ fn is_down(world: &World, host: usize) -> bool {
 async fn add_former_node(world: &World) -> Option<()> {
     let leader = world.leader()?;
     let token = leader.store().cluster()?.worker_token.clone();
-    let request = CertificateRequest { csr: REQUEST.into(), token, availability: Availability::Drain, expired: String::new() };
+    let request = CertificateRequest {
+        csr: REQUEST.into(),
+        token,
+        availability: Availability::Drain,
+        expired: String::new(),
+        returning: None,
+    };
     let node = leader.handler().issue(request).await.ok()?.node;
     let description = NodeDescription { hostname: node.to_string(), ..NodeDescription::default() };
-    let registration = ControlCall::Register(Box::new(Registration { node, description, addr: None }));
+    let registration = ControlCall::Register(Box::new(Registration { node, description, addr: None, source: None }));
     leader.handler().control(world.hosts[0].identity()?, registration).await;
     leader.call(ControlRequest::NodeLeaves { node }).await.ok().map(drop)
 }

@@ -48,6 +48,8 @@ struct State {
     rng: Rng,
     /// Blocked directions, as (from, to).
     cut: BTreeSet<(usize, usize)>,
+    /// The same for the packets of containers only. `None` if the agents send no probes, which would take most of a simulation's time.
+    data_cut: Option<BTreeSet<(usize, usize)>>,
     /// Minimum and maximum latency in milliseconds.
     delay: (u64, u64),
     /// Lost messages per thousand.
@@ -60,7 +62,8 @@ struct State {
 
 impl Net {
     pub(crate) fn new(rng: Rng, hosts: usize) -> Self {
-        let state = State { rng, cut: BTreeSet::new(), delay: (0, 1), loss: 0, double: 0, held: vec![0; hosts] };
+        let state =
+            State { rng, cut: BTreeSet::new(), data_cut: None, delay: (0, 1), loss: 0, double: 0, held: vec![0; hosts] };
         Self { state: Mutex::new(state) }
     }
 
@@ -77,6 +80,22 @@ impl Net {
         }
     }
 
+    pub(crate) fn enable_probes(&self) {
+        self.lock().data_cut = Some(BTreeSet::new());
+    }
+
+    pub(crate) fn has_probes(&self) -> bool {
+        self.lock().data_cut.is_some()
+    }
+
+    pub(crate) fn drop_data(&self, from: usize, to: usize) {
+        self.lock().data_cut.get_or_insert_default().insert((from, to));
+    }
+
+    pub(crate) fn drops_data(&self, from: usize, to: usize) -> bool {
+        self.lock().data_cut.as_ref().is_some_and(|cut| cut.contains(&(from, to)))
+    }
+
     pub(crate) fn set_quality(&self, delay: (u64, u64), loss: u64, double: u64) {
         let mut s = self.lock();
         (s.delay, s.loss, s.double) = (delay, loss, double);
@@ -91,6 +110,7 @@ impl Net {
     pub(crate) fn repair(&self) {
         let mut s = self.lock();
         s.cut.clear();
+        s.data_cut.iter_mut().for_each(BTreeSet::clear);
         s.held.fill(0);
         (s.delay, s.loss, s.double) = ((0, 1), 0, 0);
     }

@@ -18,6 +18,7 @@ mod sockets;
 mod stand_in;
 mod swarm_socket;
 mod tunnels;
+mod underlay;
 mod volumes;
 
 use std::error::Error;

@@ -27,6 +27,10 @@ pub enum NodeTag {
     Label(String, String),
     /// Its key for encrypted networks.
     Key(PublicKey),
+    /// The key of its host.
+    Host(skep_types::underlay::HostKey),
+    /// Most of its peers do not reach it.
+    CutOff,
     /// It has to renew its certificate.
     Renewing,
     /// Its availability is `drain`.
@@ -45,6 +49,8 @@ impl NodeTag {
             Some(Self::Name(host.hostname.to_lowercase())),
             node.spec.name.as_ref().map(|name| Self::Name(name.to_lowercase())),
             host.wireguard.map(Self::Key),
+            host.host_key.map(Self::Host),
+            node.underlay.is_cut_off.then_some(Self::CutOff),
             node.renew.then_some(Self::Renewing),
             (node.spec.availability == Availability::Drain).then_some(Self::Drained),
             host.has_standbys.then_some(Self::Standbys),

@@ -20,7 +20,8 @@ impl Store {
     #[must_use]
     pub fn node_name(&self, id: NodeId) -> String {
         let node = self.node(id);
-        node.map_or_else(|| id.to_string(), |node| node.spec.name.clone().unwrap_or_else(|| node.description.hostname.clone()))
+        let former = || self.lost_holder(id).map_or_else(|| id.to_string(), |holder| holder.name.clone());
+        node.map_or_else(former, |node| node.spec.name.clone().unwrap_or_else(|| node.description.hostname.clone()))
     }
 
     /// Returns the events for a change of the tables in a transaction that was proposed at `time`.

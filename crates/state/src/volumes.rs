@@ -6,8 +6,8 @@ use std::sync::Arc;
 use imbl::OrdSet;
 use skep_types::object::{Cluster, Node, Service, Task, Version};
 use skep_types::stamp::{MAX_VOLUMES, NodeVolume};
-use skep_types::volume_record::VolumeRecord;
-use skep_types::{NodeId, ServiceId};
+use skep_types::volume_record::{LostHolder, VolumeRecord};
+use skep_types::{NodeId, ServiceId, Time};
 
 use crate::{ObjectKey, Op, Store, Transaction};
 
@@ -38,6 +38,12 @@ impl Store {
     pub fn volumes(&self) -> impl Iterator<Item = &VolumeRecord> {
         let held = self.index.holders.iter().filter_map(|(name, id)| self.nodes.get(id)?.volumes.get(name));
         held.chain(self.lost_volumes())
+    }
+
+    /// Returns a holder of volumes that was removed from the swarm.
+    #[must_use]
+    pub fn lost_holder(&self, id: NodeId) -> Option<&LostHolder> {
+        self.cluster.as_ref()?.lost_holders.get(&id)
     }
 
     fn lost_volumes(&self) -> &[VolumeRecord] {
@@ -136,7 +142,11 @@ impl<'a> VolumeChanges<'a> {
 }
 
 /// Keeps the records of a node that is being removed. Without them, tasks would start with older files of other nodes.
-pub fn keep_lost_volumes(cluster: &mut Cluster, node: &Node) {
+pub fn keep_lost_volumes(cluster: &mut Cluster, node: &Node, now: Time) {
     cluster.lost_volumes.extend(node.volumes.values().cloned());
     cluster.lost_volumes.drain(..cluster.lost_volumes.len().saturating_sub(MAX_LOST));
+    let name = node.spec.name.clone().unwrap_or_else(|| node.description.hostname.clone());
+    cluster.lost_holders.insert(node.id, LostHolder { name, since: if node.has_left() { node.state_since } else { now } });
+    let holders: BTreeSet<NodeId> = cluster.lost_volumes.iter().map(|record| record.holder).collect();
+    cluster.lost_holders.retain(|id, _| holders.contains(id));
 }

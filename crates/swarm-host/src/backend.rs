@@ -106,7 +106,7 @@ impl SwarmBackend for SwarmHost {
         not_offered()
     }
 
-    async fn renew(&self, _: &str, _: &str) -> Result<()> {
+    async fn renew(&self, _: skep_types::certificate::RenewRequest) -> Result<()> {
         not_offered()
     }
 

@@ -20,6 +20,29 @@ pub struct CertificateRequest {
     /// certificate is still valid.
     #[serde(default)]
     pub expired: String,
+    /// The host may have been a node of this swarm before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub returning: Option<ReturningHost>,
+}
+
+/// A request of a user for a new certificate on a host, which may also have lost contact with its swarm.
+#[derive(Debug, Clone, Default)]
+pub struct RenewRequest {
+    /// A join token for the host's role. Only a worker with an expired certificate needs one.
+    pub token: String,
+    /// The address of a manager, or an empty text for the known ones.
+    pub remote: String,
+    /// A new address for this host, with the way in which it was chosen.
+    pub advertise: Option<(std::net::Ipv4Addr, crate::control::AdvertiseFrom)>,
+}
+
+/// The proof that a host has a key.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ReturningHost {
+    /// The digest of the request's key, signed with the key of the host.
+    pub proof: String,
+    /// Its name. A copy of a machine has the same key, but usually another name.
+    pub hostname: String,
 }
 
 /// A certificate with the identity that it grants.
@@ -44,4 +67,7 @@ pub struct IssuedCertificate {
     /// Pace of the swarm, for the first connection of a new node.
     #[serde(default)]
     pub pace: Pace,
+    /// Another node has the key of the host, which must draw a new one.
+    #[serde(default)]
+    pub is_copy: bool,
 }

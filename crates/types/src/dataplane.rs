@@ -15,6 +15,7 @@ use crate::list::{List, keyed};
 use crate::net::Pairing;
 use crate::object::Network;
 use crate::spec::Protocol;
+use crate::underlay::{NodePath, PlaneUnderlay, is_default};
 use crate::wireguard::PublicKey;
 use crate::{Ipv4Net, NetworkId, NodeId, TaskId};
 
@@ -49,6 +50,9 @@ pub struct DataPlane {
     /// Addresses of the tasks with a standby that were lost with their node. Their connections cannot be completed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost: Vec<IpAddr>,
+    /// The tunnel, and the way to this node.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub underlay: PlaneUnderlay,
 }
 
 impl DataPlane {
@@ -161,15 +165,25 @@ pub struct Peer {
     pub node: NodeId,
     /// Address of the node on the underlay network.
     pub addr: Ipv4Addr,
-    /// Address of the node on the ingress network. The node's MAC address and packet mark there are derived from it.
+    /// Address of the node on the ingress network, or 0.0.0.0. The node's MAC address and packet mark there are derived from it.
     pub ingress_addr: Ipv4Addr,
-    /// Public key for encrypted networks. Without it, no packets of encrypted networks are sent to this node. It is left out
-    /// while the swarm has no such network.
+    /// Public key for the tunnel. Without it, no encrypted packets are sent to this node. It is left out while the swarm needs no tunnel.
     #[serde(default)]
     pub wireguard: Option<PublicKey>,
     /// IPv6 addresses of the node. `None` if its containers cannot have IPv6.
     #[serde(default)]
     pub ipv6: Option<Vec<Ipv6Addr>>,
+    /// The way to the node.
+    #[serde(default)]
+    pub path: NodePath,
+}
+
+impl Peer {
+    /// Returns the address on the ingress network. There is none if that network is missing or full.
+    #[must_use]
+    pub fn on_ingress(&self) -> Option<Ipv4Addr> {
+        Some(self.ingress_addr).filter(|addr| !addr.is_unspecified())
+    }
 }
 
 /// An overlay network.

@@ -19,7 +19,7 @@ use crate::list::List;
 
 /// Version of the edits and of the digests. Managers send edits only to agents with the same version, so it must be raised with each
 /// change of the types in a data plane.
-pub const EDITS_FORMAT: u32 = 2;
+pub const EDITS_FORMAT: u32 = 3;
 
 /// Changes of the endpoints and of the services of an overlay network.
 type OverlayEdit = (ListEdit<OverlayEndpoint>, ListEdit<ServiceView, ListEdit<Ipv4Addr>>);
@@ -93,12 +93,12 @@ fn ingress_edit(old: &IngressView, new: &IngressView) -> Option<Edit> {
 }
 
 fn entry_edit(old: &EntryView, new: &EntryView) -> Option<Edit> {
-    let EntryView { routes, certificates, answers, trusted_proxies } = new;
+    let EntryView { routes, certificates, answers, trusted_proxies, is_withdrawn } = new;
     let route = |old: &Route, new: &Route| {
         let head = |route: &Route| Route { backends: List::default(), ..route.clone() };
         (head(old) == head(new)).then(|| ListEdit::flat(&old.backends, &new.backends))
     };
-    (old.trusted_proxies == *trusted_proxies).then(|| {
+    (old.trusted_proxies == *trusted_proxies && old.is_withdrawn == *is_withdrawn).then(|| {
         let routes = ListEdit::nested(&old.routes, routes, route);
         Edit::Routes(routes, ListEdit::flat(&old.certificates, certificates), ListEdit::flat(&old.answers, answers))
     })

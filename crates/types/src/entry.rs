@@ -21,6 +21,8 @@ pub const HTTP: u16 = 80;
 pub const HTTPS: u16 = 443;
 /// Path of the requests with which a certificate authority checks that a host name leads here. The last part is the token.
 pub const CHALLENGE: &str = "/.well-known/acme-challenge/";
+/// Path at which a load balancer checks whether to send visitors to this node.
+pub const HEALTH: &str = "/.well-known/skep/health";
 
 /// Everything that the entry of a node needs, except the content of the files: private keys, passwords and pages. Those are sent like
 /// secrets, and are never written to disk.
@@ -36,6 +38,9 @@ pub struct EntryView {
     /// [`crate::object::Cluster::trusted_proxies`].
     #[serde(default)]
     pub trusted_proxies: Vec<IpNet>,
+    /// The check at [`HEALTH`] fails. Each node sets this itself.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_withdrawn: bool,
 }
 
 impl EntryView {

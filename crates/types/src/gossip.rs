@@ -241,8 +241,18 @@ mod tests {
     }
 
     #[test]
+    fn tasks_of_silent_nodes_get_no_requests_unless_they_are_the_last_ones() {
+        let left = plane().avoiding(&[NodeId(1)].into());
+        assert_eq!(left.networks[0].services.first().unwrap().backends, [B].into());
+        assert_eq!(left.ingress_backends().map(|b| b.addr).collect::<Vec<_>>(), [B]);
+        assert_eq!(left.networks[0].endpoints.len(), 2, "open connections keep their path");
+        assert_eq!(plane().avoiding(&[NodeId(1), NodeId(2)].into()), plane());
+    }
+
+    #[test]
     fn reports_go_only_to_nodes_on_the_network() {
-        let peer = |n| Peer { node: NodeId(n), addr: A, ingress_addr: B, wireguard: None, ipv6: None };
+        let peer =
+            |n| Peer { node: NodeId(n), addr: A, ingress_addr: B, wireguard: None, ipv6: None, path: Default::default() };
         let plane = DataPlane { peers: [peer(2), peer(3)].into(), ..plane() };
         let users = |network| plane.users_of([(NetworkId(network), A)].iter()).iter().map(|p| p.node.0).collect::<Vec<_>>();
         assert_eq!([users(1), users(9), users(5)], [vec![2], vec![2, 3], vec![]]);

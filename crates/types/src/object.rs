@@ -14,7 +14,8 @@ use crate::page::PageAccess;
 use crate::spec::{Availability, ClusterSpec, GenericResource, NetworkSpec, NodeSpec, Role};
 use crate::stamp::{NodeVolume, NodeVolumes};
 use crate::token::LimitedToken;
-use crate::volume_record::VolumeRecord;
+use crate::underlay::{HostKey, HostNetwork, NodeUnderlay, Reach, SwarmTunnel, WayIn, is_default};
+use crate::volume_record::{LostHolder, VolumeRecord};
 use crate::wireguard::PublicKey;
 use crate::{ClusterId, IpNet, Ipv4Net, Ipv6Net, NetworkId, NodeId, Secret, Time};
 
@@ -94,6 +95,15 @@ pub struct Cluster {
     /// Records of volumes whose holders were removed from the swarm, oldest first. The number of entries is limited.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_volumes: Vec<VolumeRecord>,
+    /// The holders of these records.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub lost_holders: BTreeMap<NodeId, LostHolder>,
+    /// The tunnel between the nodes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tunnel: SwarmTunnel,
+    /// The floating address, and the hook for the addresses of the entries.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub way_in: Box<WayIn>,
     /// The backup of the stacks, and whether this swarm is a rehearsal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery: Option<Box<crate::recovery::RecoveryState>>,
@@ -111,6 +121,7 @@ impl Cluster {
         c.unlock_key = Secret::default();
         c.limited_tokens.clear();
         c.page_access.clear();
+        c.way_in.hook = Secret::default();
         c.spec.ca.signing_cert.clear();
         c.spec.ca.signing_key = Secret::default();
         if let Some(r) = &mut c.root_rotation {
@@ -220,6 +231,15 @@ pub struct NodeDescription {
     /// The daemon has announced that it stops. The next one reports `None`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop: Option<DaemonStop>,
+    /// Identifies the host when it joins again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_key: Option<HostKey>,
+    /// Its addresses and routes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub network: HostNetwork,
+    /// The results of its probes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub reach: Reach,
 }
 
 impl NodeDescription {
@@ -250,7 +270,7 @@ pub enum DaemonStop {
 /// field makes the object unreadable for them, and some new fields change behaviour that they would silently get wrong.
 /// Such objects are therefore written only if every node reports a sufficient format in [`NodeDescription::form`].
 /// [`crate::migrations::RELEASES`] lists the released formats.
-pub const OBJECT_FORMAT: u32 = 17;
+pub const OBJECT_FORMAT: u32 = 18;
 
 /// Availability of a node as the managers see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
@@ -336,9 +356,23 @@ pub struct Node {
     /// The records of the volumes whose holder the node is, by name. At most [`crate::stamp::MAX_VOLUMES`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub volumes: BTreeMap<String, VolumeRecord>,
+    /// The way to the node.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub underlay: NodeUnderlay,
 }
 
 impl Node {
+    /// The message of a node whose host has left.
+    pub const LEFT: &str = "node left the swarm";
+    /// The start of the message of a node whose copy has tried to take its place.
+    pub const CLONED: &str = "a clone of this host was refused";
+
+    /// True if the host has left the swarm, and has not joined again as this node.
+    #[must_use]
+    pub fn has_left(&self) -> bool {
+        self.state == NodeState::Down && self.message == Self::LEFT
+    }
+
     /// Creates a node that has just joined and has not reported anything yet.
     #[must_use]
     pub fn new(id: NodeId, role: Role, availability: Availability) -> Self {
@@ -360,6 +394,7 @@ impl Node {
             busy: false,
             replace_at: None,
             volumes: BTreeMap::new(),
+            underlay: NodeUnderlay::default(),
         }
     }
 

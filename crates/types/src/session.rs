@@ -177,4 +177,6 @@ pub enum ManagerMessage {
     /// Changes to the network configuration, and the digest of the result. An agent that gets another digest opens a new session,
     /// which starts with the complete configuration.
     Edits(crate::edits::PlaneEdits, u64),
+    /// Another machine runs as this node, so the agent must stop. The text names that machine.
+    Duplicate(String),
 }

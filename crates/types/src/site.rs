@@ -209,6 +209,13 @@ pub enum EntryRequest {
     },
     /// Replace the certificates and keys of these host names, or of all if the list is empty.
     Renew(Vec<String>),
+    /// Change the ways by which visitors find a node. Fields with `None` keep their value, and empty texts remove it.
+    Direct {
+        /// The floating address.
+        floating: Option<String>,
+        /// URL that gets the addresses of the ready entries.
+        hook: Option<Secret>,
+    },
 }
 
 /// Settings and state of the host names, for users.
@@ -241,6 +248,18 @@ pub struct EntryStatus {
     pub constraints: Vec<String>,
     /// The selected nodes.
     pub nodes: Vec<EntryNode>,
+    /// The floating address.
+    #[serde(default)]
+    pub floating: Option<Ipv4Addr>,
+    /// Name of the node that has it.
+    #[serde(default)]
+    pub holder: Option<String>,
+    /// The addresses that the hook has accepted. `None` without a hook.
+    #[serde(default)]
+    pub published: Option<Vec<Ipv4Addr>>,
+    /// The reason why it has not accepted the present ones.
+    #[serde(default)]
+    pub hook_error: String,
 }
 
 /// A host name of a service.

@@ -33,6 +33,15 @@ pub struct VolumeRecord {
     pub backup: Option<Box<RecordedBackup>>,
 }
 
+/// A holder of volumes that was removed from the swarm.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LostHolder {
+    /// Name of the node.
+    pub name: String,
+    /// Time at which it left, or else was removed.
+    pub since: Time,
+}
+
 /// A backup of a volume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordedBackup {

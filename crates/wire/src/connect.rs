@@ -41,6 +41,13 @@ impl TlsSource {
         }
     }
 
+    fn destination(&self, addr: std::net::SocketAddr) -> std::net::SocketAddr {
+        match self {
+            Self::Node(t) | Self::Session(t, _) | Self::Patient(t) => t.destination(addr),
+            Self::Fixed(_) => addr,
+        }
+    }
+
     fn keep_alive(&self) -> KeepAlive {
         match self {
             Self::Node(_) => QUICK,
@@ -73,7 +80,8 @@ impl tower::Service<Uri> for Connector {
         Box::pin(async move {
             let late = |what: &'static str| move |_| io::Error::new(io::ErrorKind::TimedOut, what);
             let found = tokio::time::timeout(CONNECT_TIMEOUT, tokio::net::lookup_host(&me.addr));
-            let found: Vec<_> = found.await.map_err(late("DNS lookup timed out"))??.collect();
+            let found: Vec<_> =
+                found.await.map_err(late("DNS lookup timed out"))??.map(|addr| me.settings.destination(addr)).collect();
             let tcp = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(&found[..]))
                 .await
                 .map_err(late("connecting timed out"))??;

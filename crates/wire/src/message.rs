@@ -255,6 +255,9 @@ pub struct Registration {
     pub description: NodeDescription,
     /// Address of the node's data path.
     pub addr: Option<Ipv4Addr>,
+    /// Source of the connection, at the start of a session.
+    #[serde(default)]
+    pub source: Option<Ipv4Addr>,
 }
 
 /// Response to a [`ControlCall`].

@@ -3,6 +3,7 @@
 //! checked afterwards.
 
 use skep_tls::provider;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -49,7 +50,10 @@ pub(crate) struct TlsState {
 
 /// TLS settings of this node. Clones share them.
 #[derive(Clone)]
-pub struct Tls(Arc<ArcSwap<TlsState>>);
+pub struct Tls(Arc<ArcSwap<TlsState>>, Arc<ArcSwap<OwnAddresses>>);
+
+/// Addresses of this node that its host lacks, each with one that leads to it.
+type OwnAddresses = Vec<(IpAddr, IpAddr)>;
 
 impl std::fmt::Debug for Tls {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -63,7 +67,16 @@ impl Tls {
     /// # Errors
     /// Returns [`WireError::Pki`] or [`WireError::Tls`] if the certificates cannot be used.
     pub fn new(c: &Credentials) -> Result<Self, WireError> {
-        Ok(Self(Arc::new(ArcSwap::from_pointee(TlsState::new(c)?))))
+        Ok(Self(Arc::new(ArcSwap::from_pointee(TlsState::new(c)?)), Arc::default()))
+    }
+
+    /// Makes connections to the addresses that a router translates for this host go to `local`. Many routers do not send them back.
+    pub fn set_translated(&self, addresses: impl Iterator<Item = IpAddr>, local: IpAddr) {
+        self.1.store(Arc::new(addresses.map(|addr| (addr, local)).collect()));
+    }
+
+    pub(crate) fn destination(&self, addr: SocketAddr) -> SocketAddr {
+        self.1.load().iter().find(|(own, _)| *own == addr.ip()).map_or(addr, |(_, local)| SocketAddr::new(*local, addr.port()))
     }
 
     /// Uses other certificates for new connections.

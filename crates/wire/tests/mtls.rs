@@ -34,6 +34,7 @@ impl Handler for Echo {
         let who = Identity { node: NodeId(u128::MAX - 9), role: Role::Worker, cluster: CLUSTER };
         let chain = self.0.issue(&r.csr, &who, SystemTime::now(), Duration::from_secs(3600)).unwrap();
         Ok(IssuedCertificate {
+            is_copy: false,
             node: who.node,
             cluster: CLUSTER,
             role: who.role,
@@ -143,7 +144,13 @@ async fn joining_node_verifies_root_and_gets_certificate() {
     let token = JoinToken::new(root.cert_pem(), [1; 16]).unwrap();
     let pem = fetch_root(&addr, &token).await.unwrap().pem;
     let (key, csr) = key_pair().unwrap();
-    let req = CertificateRequest { csr, token: token.to_string(), availability: Availability::Active, expired: String::new() };
+    let req = CertificateRequest {
+        csr,
+        token: token.to_string(),
+        availability: Availability::Active,
+        expired: String::new(),
+        returning: None,
+    };
     let got = request_certificate(&addr, &pem, req.clone()).await.unwrap().unwrap();
     let tls = Tls::new(&Credentials { root: pem, chain: got.chain, key }).unwrap();
     assert_eq!(tls.identity().node, got.node);

@@ -207,6 +207,7 @@ impl FileStore for SlowDisk {
 
 async fn start(manager: &Arc<Manager>, host: &Arc<SlowHost>, written: &watch::Sender<BTreeMap<String, bool>>) -> Agent {
     let config = AgentConfig {
+        host: Default::default(),
         node: NodeId(1),
         memory: Arc::new(SlowDisk { manager: manager.clone(), written: written.clone() }),
         uplink: Arc::new(Connection(manager.clone())),

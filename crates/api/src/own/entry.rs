@@ -41,6 +41,10 @@ fn shown(status: EntryStatus) -> EntryView {
         trusted_proxies: status.trusted_proxies.iter().map(IpNet::to_string).collect(),
         hosts: status.hosts.into_iter().map(host).collect(),
         node_constraints: status.constraints,
+        floating_address: status.floating.map(|addr| addr.to_string()),
+        floating_node: status.holder,
+        published_addresses: status.published.map(|all| all.iter().map(ToString::to_string).collect()),
+        address_hook_error: status.hook_error,
         nodes: status.nodes.into_iter().map(|node| EntryNode { hostname: node.name, error: node.error }).collect(),
     }
 }
@@ -62,7 +66,16 @@ pub(crate) async fn get(State(app): State<ApiState>) -> Handled {
 }
 
 pub(crate) async fn configure(State(app): State<ApiState>, body: JsonBody) -> Handled {
-    let body: EntrySettings = typed(body)?;
+    let mut body: EntrySettings = typed(body)?;
+    if body.floating_address.is_some() || body.address_hook.is_some() {
+        let change =
+            EntryRequest::Direct { floating: body.floating_address.take(), hook: body.address_hook.take().map(Secret) };
+        // Two requests to the managers could succeed in part.
+        if body != EntrySettings::default() {
+            return Err(ApiError::invalid("set the floating address and the address hook without other settings"));
+        }
+        return request(&app, change).await;
+    }
     let binding = match (body.eab_key_id, body.eab_key) {
         (None, None) => None,
         (id, key) => Some(AccountBinding { id: id.unwrap_or_default(), key: Secret(key.unwrap_or_default()) }),

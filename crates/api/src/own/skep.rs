@@ -69,6 +69,7 @@
 //! | `GET /skep/v1/network/dump` | | this host's network state in the kernel, and how it differs from the expected state |
 //! | `GET /skep/v1/network/doctor` | | the same with `Findings`, for which other nodes are probed; takes several seconds |
 
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use axum::Json;
@@ -79,8 +80,11 @@ use axum::response::IntoResponse;
 use serde::Deserialize;
 use serde_json::json;
 use skep_own_api::access::{CreatedToken, TokenBody};
-use skep_own_api::swarm::{Certificate, Manager, Quorum, RenewBody, Snapshot, Status};
+use skep_own_api::swarm::{Certificate, Encryption, Manager, Quorum, RenewBody, Snapshot, Status};
+use skep_types::certificate::RenewRequest;
+use skep_types::control::AdvertiseFrom;
 use skep_types::control::{ControlRequest, ControlResponse, RestoreRequest, SwarmStatus};
+use skep_types::underlay::TunnelStage;
 use skep_types::{Time, hostport};
 use tokio::io::DuplexStream;
 
@@ -131,6 +135,11 @@ fn shown(s: &SwarmStatus) -> Status {
         quorum: Quorum { managers: voters, needed, reachable, may_fail: s.by_leader.then(|| reachable.saturating_sub(needed)) },
         snapshot: Snapshot { index: s.snapshot, age_seconds: s.snapshot_age.map(|age| age.as_secs()), bytes: s.snapshot_bytes },
         log_bytes: s.log_bytes,
+        encryption: Some(match s.tunnel.stage {
+            TunnelStage::Required if s.tunnel.is_needed => Encryption::On,
+            _ if s.tunnel.is_needed => Encryption::Starting,
+            _ => Encryption::Off,
+        }),
         managers: s.managers.iter().map(position).collect(),
         certificates: s.certificates.iter().map(certificate).collect(),
     }
@@ -175,10 +184,18 @@ pub(crate) async fn restore(
     Ok(Json(json!(id)).into_response())
 }
 
+fn new_address(app: &ApiState, text: &str) -> Handled<(Ipv4Addr, AdvertiseFrom)> {
+    let wrong = || ApiError::invalid(format!("--advertise-addr {text}: use an IPv4 address or an interface, without a port"));
+    let (addr, from) = advertise(app, text, "")?;
+    let addr = hostport::split(&addr).0.parse().map_err(|_| wrong())?;
+    if hostport::split(text).1.is_some() { Err(wrong()) } else { Ok((addr, from)) }
+}
+
 pub(crate) async fn renew(State(app): State<ApiState>, body: JsonBody) -> Handled {
-    let RenewBody { join_token: token, remote_addr: remote } = typed(body)?;
+    let RenewBody { join_token: token, remote_addr: remote, advertise_addr } = typed(body)?;
     let remote = if remote.is_empty() { remote } else { hostport::with_port(&remote, 2377) };
-    app.cluster.renew(&token, &remote).await?;
+    let advertise = Some(advertise_addr).filter(|text| !text.is_empty()).map(|text| new_address(&app, &text)).transpose()?;
+    app.cluster.renew(RenewRequest { token, remote, advertise }).await?;
     Ok(StatusCode::OK.into_response())
 }
 

@@ -88,7 +88,11 @@ fn set_idle_node(plane: &mut DataPlane, n: u32, exists: bool) {
 fn set_node(plane: &mut DataPlane, n: u32, exists: bool) {
     let addr = address([198, 18, 0, 1], n);
     let ingress_addr = address([10, 255, 1, 0], n);
-    set(&mut plane.peers, Peer { node: node(n), addr, ingress_addr, wireguard: None, ipv6: Some(Vec::new()) }, exists);
+    set(
+        &mut plane.peers,
+        Peer { node: node(n), addr, ingress_addr, wireguard: None, ipv6: Some(Vec::new()), path: Default::default() },
+        exists,
+    );
 }
 
 fn set_published_task(plane: &mut DataPlane, n: u32, exists: bool) {

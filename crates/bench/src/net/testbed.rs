@@ -193,7 +193,14 @@ impl Testbed {
         let mut peers = Vec::new();
         for n in (1..=HOSTS).filter(|n| *n != own) {
             let key = self.host(n)?.net.wireguard_key().map_err(|e| e.to_string())?;
-            peers.push(Peer { node: node(n), addr: underlay(n), ingress_addr: ingress(n), wireguard: Some(key), ipv6: None });
+            peers.push(Peer {
+                node: node(n),
+                addr: underlay(n),
+                ingress_addr: ingress(n),
+                wireguard: Some(key),
+                ipv6: None,
+                path: Default::default(),
+            });
         }
         let endpoint = |addr: Ipv4Addr, t: &(u8, u8)| OverlayEndpoint {
             addr,

@@ -131,7 +131,7 @@ fn summarize(reports: &[NodeReport], nodes: &[Value]) -> (String, usize) {
     }
     if !nodes.is_empty() {
         out += "Ports that must be open between nodes: TCP 2377 to managers; TCP 7946 and UDP 4789 (or the configured data path port) to all nodes.\n";
-        out += "Encrypted networks also need the next UDP port (4790).\n";
+        out += "Encrypted traffic needs the next UDP port (4790).\n";
     }
     out += &match faults {
         0 => "No faults were found.\n".to_owned(),

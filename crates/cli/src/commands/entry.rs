@@ -1,5 +1,7 @@
 //! `entry`: the host names of services, and the certificates that the swarm requests for them.
 
+mod way_in;
+
 use std::fs::File;
 use std::io::Read;
 
@@ -18,12 +20,14 @@ use crate::output::table::columns;
 use crate::output::{print, time::now};
 
 const SET: &str = "
+    --address-hook string URL that gets the addresses of the nodes that work, for DNS or a cloud's floating address (\"\" for none)
     --ca string Address of another certificate authority's ACME directory (\"\" for Let's Encrypt)
     --ca-root pem-file Root certificate for the connection to this authority (\"\" for those that this host trusts)
     --dns-hook string Address of a server that changes DNS records, for certificates of wildcards (\"\" for none)
     --eab-key-file string File with the key for external account binding (- for standard input)
     --eab-key-id string ID of this key, from the certificate authority (\"\" for none)
     --email string Address to which the authority may write (\"\" for none)
+    --floating-address string Free address in the nodes' subnet, which a node that works takes (\"\" for none)
     --nodes string Constraints for the nodes that accept requests and get the private keys (\"\" for all)
     --read-traefik bool Read Traefik's labels when services are created or updated
     --trusted-proxies string Addresses and ranges of proxies in front of the nodes, which describe their clients (\"\" for none)";
@@ -59,6 +63,7 @@ pub(super) const GROUP: Command = Command::group(
             "entry set --ca https://ca.internal/acme/directory --ca-root ca.pem",
             "entry set --ca https://ca.example/directory --eab-key-id ID --eab-key-file - < key",
             "entry set --dns-hook https://user:password@dns.internal:8080",
+            "entry set --floating-address 192.168.1.50",
             "entry set --read-traefik",
             "entry set --trusted-proxies 192.0.2.7,10.0.0.0/8",
             "entry set --nodes node.labels.edge==true",
@@ -121,6 +126,8 @@ fn request(matches: &Matches) -> Result<EntrySettings, Failure> {
         eab_key_id: given("eab-key-id"),
         node_constraints: given("nodes"),
         trusted_proxies: given("trusted-proxies"),
+        floating_address: given("floating-address"),
+        address_hook: given("address-hook"),
         read_traefik: matches.switch("read-traefik"),
         ..EntrySettings::default()
     };
@@ -141,6 +148,9 @@ fn request(matches: &Matches) -> Result<EntrySettings, Failure> {
 async fn set(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let request = request(matches)?;
     let status = call(app, Some(&request)).await?;
+    if request.floating_address.is_some() || request.address_hook.is_some() {
+        return way_in::await_change(app).await;
+    }
     print(&summary(&request, &status))?;
     Ok(0)
 }
@@ -270,7 +280,7 @@ fn warnings(status: &EntryView) -> Vec<String> {
 pub(super) async fn all_warnings(app: &App) -> String {
     // The rest of the explanation does not depend on it.
     let status = call::<EntryView>(app, None).await.unwrap_or_default();
-    warnings(&status).into_iter().map(|line| line + "\n").collect()
+    warnings(&status).into_iter().chain(way_in::problem(&status)).map(|line| line + "\n").collect()
 }
 
 /// Returns the names of the services that answer for a host name, which may be given as a URL.
@@ -286,6 +296,7 @@ pub(super) async fn services_of_host(app: &App, address: &str) -> Result<Vec<Str
 fn problems(status: &EntryView, now: i128) -> Vec<String> {
     let (hosts, authority) = (&status.hosts, status.ca.as_str());
     let mut notes = warnings(status);
+    notes.extend(way_in::problem(status));
     if authority.is_empty() && hosts.iter().any(|host| !host.own_certificate) {
         let accept = "skep entry set --email ADDRESS";
         notes.push(format!("To get certificates from Let's Encrypt and accept its terms of service: {accept}"));
@@ -329,7 +340,8 @@ fn table(status: &EntryView, now: i128) -> String {
     let (hosts, nodes) = (&status.hosts, &status.nodes);
     if hosts.is_empty() {
         let add = "skep service update --label-add skep.host=app.example.com SERVICE";
-        return format!("No service has a host name. To add one: {add}\n");
+        let notes: String = way_in::state(status).into_iter().chain(way_in::problem(status)).map(|note| note + "\n").collect();
+        return format!("No service has a host name. To add one: {add}\n{notes}");
     }
     let has_authority = !status.ca.is_empty();
     let ready = nodes.iter().filter(|node| node.error.is_empty()).count();
@@ -344,6 +356,7 @@ fn table(status: &EntryView, now: i128) -> String {
         rows += &format!("{name}{path}{target}\t{service}\t{tasks}\t{state}\t{ready} of {}\n", nodes.len());
     }
     let mut notes = problems(status, now);
+    notes.extend(way_in::state(status));
     let constraints = &status.node_constraints;
     if !constraints.is_empty() {
         let who = if nodes.is_empty() { "No node accepts requests: none has" } else { "Requests are accepted by nodes with" };

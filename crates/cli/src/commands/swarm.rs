@@ -21,6 +21,7 @@ use crate::output::human::cause;
 const SPEC: &str = "
     --cert-expiry duration Validity period for node certificates (ns|us|ms|s|m|h) (default 2160h0m0s)
     --dispatcher-heartbeat duration Dispatcher heartbeat period (ns|us|ms|s|m|h) (default 5s)
+    --encryption string Encrypt all traffic between nodes: auto (if it crosses a public network), always or never (default auto)
     --external-ca external-ca* Specifications of one or more certificate signing endpoints: protocol=cfssl,url=URL[,cacert=FILE]
     --max-snapshots uint Number of additional Raft snapshots to retain
     --snapshot-interval uint Number of log entries between Raft snapshots (default 10000)
@@ -73,7 +74,9 @@ const RESTORE: &str = "
     --advertise-addr string Advertised address (format: <ip|interface>[:port])
     --listen-addr string Listen address (format: <ip|interface>[:port])
     --unlock-key string Unlock key at the time of an encrypted backup (default: environment variable SKEP_UNLOCK_KEY)";
-const RENEW: &str = "--token string Join token for the role of this node";
+const RENEW: &str = "
+    --advertise-addr string New address of this node (format: <ip|interface>)
+    --token string Join token for the role of this node, if its certificate has expired";
 
 /// The command group.
 pub const GROUP: Command = Command::group(
@@ -141,11 +144,16 @@ pub const GROUP: Command = Command::group(
         Command::new(
             "renew",
             "[OPTIONS] [HOST:PORT]",
-            "Renew the expired certificate of this node, which keeps its ID",
+            "Renew the certificate of this node, and give it a new address or that of a manager; it keeps its ID",
             Arity::AtMost(1),
             &[RENEW],
             |a, m| Box::pin(keep::renew(a, m)),
-        ),
+        )
+        .with_examples(&[
+            "swarm renew --token SWMTKN-1-…",
+            "swarm renew 203.0.113.7",
+            "swarm renew --advertise-addr eth0",
+        ]),
     ],
 );
 
@@ -164,6 +172,7 @@ fn change_spec(spec: &mut Value, matches: &Matches) -> Result<(), Failure> {
             matches.int("task-history-limit").map(Value::from),
         ),
         ("dispatcher-heartbeat", &["Dispatcher", "HeartbeatPeriod"], matches.duration("dispatcher-heartbeat").map(Value::from)),
+        ("encryption", &["Labels", skep_options::encryption::ENCRYPTION], matches.text("encryption").map(Value::from)),
         ("snapshot-interval", &["Raft", "SnapshotInterval"], matches.uint("snapshot-interval").map(Value::from)),
         ("max-snapshots", &["Raft", "KeepOldSnapshots"], matches.uint("max-snapshots").map(Value::from)),
         (

@@ -40,12 +40,14 @@ pub(super) enum Kind {
     EmptyVolumes,
     LateMount,
     ReplaceHost,
+    Rejoin,
+    SwarmRestore,
     Recover,
     Repair,
 }
 
 /// Each kind with its name and its relative frequency. Slow actions are rare.
-const KINDS: [(Kind, &str, usize); 33] = [
+const KINDS: [(Kind, &str, usize); 35] = [
     (Kind::Update, "update", 3),
     (Kind::Rollback, "rollback", 2),
     (Kind::StackRollback, "stack-rollback", 2),
@@ -77,6 +79,8 @@ const KINDS: [(Kind, &str, usize); 33] = [
     (Kind::EmptyVolumes, "empty-volumes", 1),
     (Kind::LateMount, "late-mount", 3),
     (Kind::ReplaceHost, "replace-host", 1),
+    (Kind::Rejoin, "rejoin", 3),
+    (Kind::SwarmRestore, "swarm-restore", 2),
     (Kind::Recover, "recover", 2),
     (Kind::Repair, "repair", 3),
 ];
@@ -90,6 +94,7 @@ impl Kind {
     pub(super) fn is_fault(self) -> bool {
         use Kind::{Cut, EmptyVolumes, KillDaemon, LateMount, LoseLeader, LoseQuorum, PowerLoss, ReplaceHost};
         matches!(self, PowerLoss | Cut | KillDaemon | LoseLeader | LoseQuorum | EmptyVolumes | LateMount | ReplaceHost)
+            || matches!(self, Self::Rejoin | Self::SwarmRestore)
     }
 }
 

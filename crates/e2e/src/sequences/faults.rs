@@ -152,18 +152,58 @@ impl Sequence {
         self.await_down(host)?;
         self.swarm.must(&format!("node demote {host}"))?;
         self.swarm.must(&format!("node rm --force {host}"))?;
-        let token = self.swarm.must("swarm join-token -q manager")?;
-        let own = self.swarm.bed.address(host);
-        let manager = self.swarm.bed.address(self.swarm.present()[0]);
         self.swarm.bed.power_on(host);
         self.swarm.load_image(host);
-        until("the new host to join", || {
+        self.join(host, self.swarm.present()[0])?;
+        self.swarm.must(&format!("node update --label-add db=1 {host}"))?;
+        self.repair()
+    }
+
+    fn join(&self, host: &str, manager: &str) -> Result<(), Finding> {
+        let token = until("a join token", || self.swarm.query_on(manager, "swarm join-token -q manager"))?;
+        let [own, manager] = [host, manager].map(|host| self.swarm.bed.address(host));
+        until(&format!("{host} to join"), || {
             let run =
                 self.swarm.run_on(host, &format!("swarm join --advertise-addr {own} --token {} {manager}:2377", token.trim()));
             that(run.code == 0 || run.err.contains("already part of a swarm"), run.err)
-        })?;
-        self.swarm.must(&format!("node update --label-add db=1 {host}"))?;
-        self.repair()
+        })
+    }
+
+    fn must_on(&self, host: &str, line: &str) -> Result<(), Finding> {
+        let run = self.swarm.run_on(host, line);
+        that(run.code == 0, format!("skep {line} on {host}: {}", run.err))
+    }
+
+    /// Lets a host leave and join again with its disk, in half of the cases after the removal of its node.
+    pub(super) fn rejoin(&mut self, action: Action) -> Result<Outcome, Finding> {
+        let host = self.choose_host(action)?;
+        self.swarm.absent.set(host);
+        self.must_on(host, "swarm leave --force")?;
+        if action.is_patient() {
+            self.await_down(host)?;
+            self.swarm.must(&format!("node demote {host}"))?;
+            self.swarm.must(&format!("node rm --force {host}"))?;
+        }
+        self.join(host, self.swarm.present()[0])?;
+        self.swarm.await_all(host)?;
+        if action.is_patient() {
+            self.swarm.must(&format!("node update --label-add db=1 {host}"))?;
+        }
+        self.swarm.absent.set("");
+        Ok(Outcome::Done)
+    }
+
+    /// Lets all hosts leave, and creates the swarm again from its backup. The hosts keep their disks.
+    pub(super) fn restore_swarm(&mut self, action: Action) -> Result<Outcome, Finding> {
+        let first = self.choose_host(action)?;
+        let file = self.swarm.dir().join("swarm.backup");
+        // It remains from an earlier action.
+        let _ = std::fs::remove_file(&file);
+        self.swarm.must(&format!("swarm backup {}", file.display()))?;
+        HOSTS.into_iter().try_for_each(|host| self.must_on(host, "swarm leave --force"))?;
+        self.must_on(first, &format!("swarm restore --advertise-addr {} {}", self.swarm.bed.address(first), file.display()))?;
+        HOSTS.into_iter().filter(|host| *host != first).try_for_each(|host| self.join(host, first))?;
+        self.swarm.await_all(first).map(|()| Outcome::Done)
     }
 
     /// Replaces the daemon of a host.

@@ -1,9 +1,18 @@
 //! Makes a swarm of the hosts of a test.
 
+use skep_playground::network::NetworkKind;
+
 use super::Testbed;
 use crate::{that, wait};
 
 impl Testbed {
+    /// Starts hosts without a swarm on a kind of network. Public addresses are the same for all tests, so it must be
+    /// [isolated](crate::is_isolated).
+    #[must_use]
+    pub fn on(network: NetworkKind, hosts: u8) -> Self {
+        Self::start(super::binary(), hosts, |place| place.on(network), |_place| Vec::new())
+    }
+
     /// Starts hosts and calls [`Testbed::form`].
     #[must_use]
     pub fn swarm(hosts: u8, managers: usize) -> Self {

@@ -12,6 +12,10 @@ use super::{Testbed, binary};
 /// Lets the swarm socket accept everything that the socket of one host accepts.
 const ALLOW_ALL: &str = "--swarm-host-allow=binds,devices,privileged,networks";
 
+fn with_swarm_sockets(place: PlaygroundConfig) -> PlaygroundConfig {
+    PlaygroundConfig { swarm_sockets: SwarmSockets::Beside, ..place }
+}
+
 impl Testbed {
     /// Starts a swarm whose managers have swarm sockets. Only the first host has the image `busybox`. Returns `None` if this machine
     /// cannot run the hosts.
@@ -24,7 +28,7 @@ impl Testbed {
             skip(crate::missing().unwrap_or("needs the static busybox"));
             return None;
         };
-        let bed = Self::start(binary(), hosts, SwarmSockets::Beside, flags);
+        let bed = Self::start(binary(), hosts, with_swarm_sockets, flags);
         bed.form_with_defaults(managers);
         bed.load_on("manager", archive(&busybox, "busybox:latest"));
         Some(bed)
@@ -40,8 +44,7 @@ impl Testbed {
         if std::env::var_os("SKEP_SWARM_HOST").is_none() {
             return Self::bare_with(1, flags);
         }
-        let mut bed =
-            Self::start(binary(), 1, SwarmSockets::Beside, |place| [flags(place), vec![ALLOW_ALL.to_owned()]].concat());
+        let mut bed = Self::start(binary(), 1, with_swarm_sockets, |place| [flags(place), vec![ALLOW_ALL.to_owned()]].concat());
         bed.form_with_defaults(1);
         bed.playground.place.swarm_sockets = SwarmSockets::Instead;
         bed

@@ -64,7 +64,7 @@ fn doctor_follows_sets_maps_and_jumps() {
                  jump ports; reject;";
     nft(&bed, HOST, &format!("table inet host {{ chain ports {{ {ports} }}; chain input {{ {input} }}; }}"));
     doctor_says(&bed, 0, "drops UDP 4791 on skwg, which this host may need later");
-    doctor_says(&bed, 0, "drops TCP 7946 on eth0, except for what its rules select");
+    doctor_says(&bed, 0, "drops TCP 7946 on eth0, TCP 7946 on skwg, except for what its rules select");
 }
 
 /// Runs a script on a host, with the programs and the private configuration of its firewall.

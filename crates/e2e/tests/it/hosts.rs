@@ -91,11 +91,15 @@ fn two_hosts_are_added_once(w: &mut Testbed) {
     ok(w, "node2", "! ls -A /usr/local/bin | grep '^\\.skep'");
     let state = "skep node ls -q | xargs skep node inspect --format '{{.Version.Index}} {{.Spec.Labels}} {{.Status.State}}'; \
                  stat -c %i /usr/local/bin/skep";
-    let before = ok(w, "node1", state);
-    assert_eq!(before.matches(" map[zone:a] ready").count(), 2, "{before}");
-    let again = ok(w, "node1", add);
-    assert_eq!(again.matches("✓ is already a worker").count(), 2, "{again}");
-    assert_eq!(ok(w, "node1", state), before, "the second run changed something");
+    // The nodes also change while they begin to encrypt, which their public addresses call for.
+    wait("another run that changes nothing", || {
+        let before = ok(w, "node1", state);
+        assert_eq!(before.matches(" map[zone:a] ready").count(), 2, "{before}");
+        let again = ok(w, "node1", add);
+        assert_eq!(again.matches("✓ is already a worker").count(), 2, "{again}");
+        let after = ok(w, "node1", state);
+        that(after == before, format!("{before}became\n{after}"))
+    });
 }
 
 fn problems_are_reported_at_once(w: &mut Testbed) {
@@ -104,10 +108,10 @@ fn problems_are_reported_at_once(w: &mut Testbed) {
     ok(w, "node4", "nft add table ip test; nft add chain ip test out '{ type filter hook output priority 0; }'");
     ok(w, "node4", "nft add rule ip test out tcp dport 2377 drop");
     fails(w, "node1", add, &["✗", "120 minutes ahead of", "192.0.2.11:2377 (TCP): no response"]);
-    ok(w, "node4", "rm /usr/local/bin/date; nft flush chain ip test out; nft add rule ip test out udp dport 4789 drop");
+    ok(w, "node4", "rm /usr/local/bin/date; nft flush chain ip test out; nft add rule ip test out udp dport 4790 drop");
     ok(w, "node4", &format!("{} install && skep swarm init --advertise-addr 192.0.2.14", testbed::binary().display()));
     fails(w, "node1", add, &["✗ it belongs to another swarm"]);
-    fails(w, "node1", &format!("{add} --leave-other --force"), &["! joined as worker", "UDP port 4789"]);
+    fails(w, "node1", &format!("{add} --leave-other --force"), &["! joined as worker", "UDP port 4790"]);
     ok(w, "node4", "nft delete table ip test");
     let repaired = ok(w, "node1", add);
     assert!(repaired.contains("✓ is already a worker"), "{repaired}");

@@ -27,6 +27,7 @@ mod groups;
 mod health;
 mod host_settings;
 mod https;
+mod identity;
 mod idle;
 mod images;
 mod inside;
@@ -69,6 +70,7 @@ mod standby;
 mod tasks;
 mod third_party;
 mod traefik;
+mod underlay;
 mod unit;
 mod up;
 mod up_faults;
@@ -76,6 +78,7 @@ mod updates;
 mod upkeep;
 mod userns;
 mod volumes;
+mod way_in;
 mod wordpress;
 
 /// Ends the test if hosts cannot be created here.

@@ -6,7 +6,7 @@ use skep_host_api::net::{FoundObjects, KernelError};
 use skep_netplan::drift::{Difference, unlearn};
 use skep_netplan::facts::{EndpointNetwork, Facts};
 use skep_netplan::instance::is_daemon_link;
-use skep_netplan::state::LinkKind;
+use skep_netplan::state::{LinkKind, TunnelPeer};
 use skep_netplan::{NetnsState, NetworkStep, Ns, absorb, diff};
 
 use super::core::Core;
@@ -102,13 +102,13 @@ impl Core {
         let before = Translations::of(applied);
         let done = self.host.apply(ns, &steps);
         let removed = removed(&steps, &done);
-        let mesh = self.instance.mesh();
-        let is_mesh_blocked = data_path::is_blocked(&mesh, &steps, &done);
+        let mut blocked = vec![self.instance.mesh(), self.instance.probes()];
+        blocked.retain(|link| data_path::is_blocked(link, &steps, &done));
         for (step, result) in steps.iter().zip(done) {
             match result {
                 Ok(()) => absorb(applied, step),
-                // Only requests through other nodes need this link, so continue with the other changes.
-                Err(_) if is_mesh_blocked && data_path::concerns(step, &mesh) => {}
+                // Only requests through other nodes need these links, so continue with the other changes.
+                Err(_) if blocked.iter().any(|link| data_path::concerns(step, link)) => {}
                 Err(error) => errors.push(error.into()),
             }
         }
@@ -123,7 +123,7 @@ impl Core {
         }
         self.forget_shares(ns, &removed);
         if *ns == Ns::Host {
-            self.note_mesh(is_mesh_blocked);
+            self.note_mesh(!blocked.is_empty());
         }
     }
 
@@ -233,7 +233,12 @@ fn remembered(ns: &Ns, found: &FoundObjects, desired: &NetnsState) -> NetnsState
     state.neighbours = found.neighbours.iter().filter(|(key, _)| known(&key.0)).map(|(k, v)| (k.clone(), *v)).collect();
     state.routes = found.ways.iter().filter(|route| known(&route.dev)).cloned().collect();
     state.rules.clone_from(&found.rules);
-    state.wireguard = found.wireguard.iter().filter(|(key, _)| known(&key.0)).map(|(k, v)| (k.clone(), *v)).collect();
+    for (key, addresses) in found.wireguard.iter().filter(|(key, _)| known(&key.0)) {
+        // Setting a peer again would end its session.
+        let same = desired.wireguard.get(key).filter(|peer| peer.addresses == *addresses);
+        let other = || TunnelPeer { addresses: addresses.clone(), ..TunnelPeer::default() };
+        state.wireguard.insert(key.clone(), same.cloned().unwrap_or_else(other));
+    }
     state.fdb = found.fdb.iter().filter(|(key, _)| known(&key.0)).map(|(k, v)| (k.clone(), *v)).collect();
     state
 }

@@ -201,13 +201,17 @@ impl Core {
         Ok(network)
     }
 
-    /// Returns the MTU for overlay networks: that of the daemon's default options, or of the link with this address. If there is none,
-    /// the node may be behind NAT.
+    /// Returns the MTU for overlay networks: that of the daemon's default options, or of the link with this address. Behind NAT,
+    /// no link has it, and that of the default route counts.
     pub(super) fn underlay_mtu(&self, addr: Ipv4Addr) -> Result<u32, NetError> {
-        match self.overlay_mtu_option() {
-            Some(mtu) => Ok(mtu),
-            None => Ok(self.host.found(&Ns::Host)?.mtus.get(&addr).copied().unwrap_or(self.config.mtu)),
+        if let Some(mtu) = self.overlay_mtu_option() {
+            return Ok(mtu);
         }
+        let found = self.host.found(&Ns::Host)?;
+        let is_on_uplink =
+            |own: &Ipv4Addr| found.addresses.iter().any(|a| a.net.addr == *own && Some(&a.dev) == found.uplink.as_ref());
+        let of_uplink = || found.mtus.iter().find(|(own, _)| is_on_uplink(own)).map(|(_, mtu)| mtu);
+        Ok(found.mtus.get(&addr).or_else(of_uplink).copied().unwrap_or(self.config.mtu))
     }
 
     /// Returns the MTU in the default options of overlay networks.

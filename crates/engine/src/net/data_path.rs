@@ -129,7 +129,7 @@ mod tests {
     #[test]
     fn only_the_link_of_the_mesh_may_be_missing() {
         let link = |name: &str| {
-            let kind = LinkKind::Vxlan { id: 4096, local: [10, 0, 0, 1].into(), port: 4789, answers: false };
+            let kind = LinkKind::Vxlan { id: 4096, local: [10, 0, 0, 1].into(), port: 4789, answers: false, learns: false };
             let link = skep_netplan::state::Link { kind, mtu: None, mac: None, master: None, mode: Default::default() };
             NetworkStep::AddLink(name.to_owned(), link)
         };

@@ -13,6 +13,7 @@ use skep_netplan::facts::{SwarmMember, overhead};
 use skep_netplan::host;
 use skep_netplan::{Instance, Mac, Ns, report};
 use skep_types::netreport::{Finding, NamesReport, NamespaceReport, NetworkReport, Severity};
+use skep_types::underlay::Nat;
 use skep_types::{NodeId, gossip, hostport};
 
 use super::core::Core;
@@ -92,6 +93,9 @@ impl NetworkManager {
                 seen.mesh_port = host::mesh_port(member);
                 seen.mesh = (member.mesh_mtu(), overhead(member.seals_mesh()));
                 seen.mtu.0 = member.mtu;
+                let mut managers = managers;
+                // Its router may not send this host's packets back to it.
+                managers.retain(|(node, _)| *node != member.node || member.plane.underlay.path.nat == Nat::None);
                 seen.managers = reach(&managers);
                 seen.peers = peers(&*host, instance, member);
                 tunnels(&*host, &mut seen);
@@ -221,14 +225,15 @@ fn peers(host: &dyn NetHost, instance: Instance, member: &SwarmMember) -> Vec<Pe
     let largest = mesh(host, instance, member);
     let others: Vec<_> = member.plane.peers.iter().collect();
     each(&others, |peer| {
+        let addr = peer.path.dial(peer.addr);
         // A refused connection is also a response from the host.
-        let silent = match TcpStream::connect_timeout(&(peer.addr, MANAGER_PORT).into(), CONNECT) {
+        let silent = match TcpStream::connect_timeout(&(addr, MANAGER_PORT).into(), CONNECT) {
             Ok(_) => None,
             Err(e) if e.kind() == io::ErrorKind::ConnectionRefused => None,
             Err(e) => Some(e.to_string()),
         };
-        let vxlan = largest.as_ref().map(|sizes| sizes.get(&peer.ingress_addr).copied());
-        let deaf = if silent.is_none() { connects((peer.addr, gossip::PORT).into()) } else { None };
+        let vxlan = largest.as_ref().zip(peer.on_ingress()).map(|(sizes, addr)| sizes.get(&addr).copied());
+        let deaf = if silent.is_none() { connects((addr, gossip::PORT).into()) } else { None };
         PeerReach { node: peer.node, addr: peer.addr, silent, vxlan, deaf }
     })
 }
@@ -250,7 +255,7 @@ fn tunnels(host: &dyn NetHost, seen: &mut Observations) {
 fn mesh(host: &dyn NetHost, instance: Instance, member: &SwarmMember) -> Option<BTreeMap<Ipv4Addr, u32>> {
     let own = member.plane.ingress.as_ref().and(member.plane.ingress_addr)?;
     let (link, full) = (instance.mesh(), member.mesh_mtu());
-    let mut left: BTreeSet<Ipv4Addr> = member.plane.peers.iter().map(|p| p.ingress_addr).collect();
+    let mut left: BTreeSet<Ipv4Addr> = member.plane.peers.iter().filter_map(|peer| peer.on_ingress()).collect();
     let mut out = BTreeMap::new();
     let ask = |left: &BTreeSet<Ipv4Addr>, size: u32| {
         let asked: Vec<(Mac, Ipv4Addr)> = left.iter().map(|a| (Mac::of(*a), *a)).collect();

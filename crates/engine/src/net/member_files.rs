@@ -108,8 +108,14 @@ mod tests {
     use super::*;
 
     fn member(peers: std::ops::Range<u32>) -> SwarmMember {
-        let peer =
-            |n: u32| Peer { node: NodeId(n.into()), addr: n.into(), ingress_addr: n.into(), wireguard: None, ipv6: None };
+        let peer = |n: u32| Peer {
+            node: NodeId(n.into()),
+            addr: n.into(),
+            ingress_addr: n.into(),
+            wireguard: None,
+            ipv6: None,
+            path: Default::default(),
+        };
         SwarmMember::new(
             NodeId(0),
             Ipv4Addr::LOCALHOST,

@@ -123,6 +123,11 @@ struct Adding<'a> {
     stop: Cell<bool>,
 }
 
+/// Reads a public IPv4 address. A name may stand for a router whose address changes.
+fn public(host: &str) -> Option<std::net::Ipv4Addr> {
+    host.parse().ok().filter(|addr| skep_types::underlay::is_public(*addr))
+}
+
 fn array(value: Value) -> Vec<Value> {
     if let Value::Array(all) = value { all } else { Vec::new() }
 }
@@ -213,6 +218,10 @@ impl<'a> Adding<'a> {
         }
     }
 
+    fn has_public_managers(&self) -> bool {
+        self.managers.iter().any(|addr| public(skep_types::hostport::split(addr).0).is_some())
+    }
+
     /// Ports that a host must be able to connect to: those of the managers, and the port for task states.
     fn manager_ports(&self) -> Vec<String> {
         let states = self.managers.iter().filter_map(|manager| Some(format!("{}:7946", manager.rsplit_once(':')?.0)));
@@ -225,7 +234,13 @@ impl<'a> Adding<'a> {
         let mut session = SshSession::open(&target.login, &self.sockets, number).await.map_err(one)?;
         let report = session.run(&probe::script(&self.manager_ports())).await.map_err(one)?;
         let (facts, swarm) = (probe::parse(&report), self.swarm());
-        let problems = facts.problems(&swarm);
+        let mut problems = facts.problems(&swarm);
+        if !facts.blocked.is_empty() && public(&target.name).is_some() && !self.has_public_managers() {
+            let command = "skep swarm renew --advertise-addr PUBLIC-ADDRESS";
+            problems.push(format!(
+                "the managers advertise private addresses. If this host is in another network, run on each: {command}"
+            ));
+        }
         if !problems.is_empty() {
             return Err(problems);
         }
@@ -243,7 +258,9 @@ impl<'a> Adding<'a> {
             if self.is_watched {
                 warn(&format!("{}: {} ...", target.name, step.name()));
             }
-            self.run(*step, &session, facts.installed.is_some()).await.map_err(|e| vec![format!("{}: {e}", step.name())])?;
+            self.run(*step, target, &session, facts.installed.is_some())
+                .await
+                .map_err(|e| vec![format!("{}: {e}", step.name())])?;
         }
         let id = match facts.member(&swarm) {
             Some(id) => id.to_owned(),
@@ -260,7 +277,7 @@ impl<'a> Adding<'a> {
         Ok(HostOutcome::Changed(format!("joined as {} ({})", text(&found["Spec"]["Role"]), facts.summary())))
     }
 
-    async fn run(&self, step: JoinStep, session: &SshSession, is_installed: bool) -> Result<(), String> {
+    async fn run(&self, step: JoinStep, target: &TargetHost, session: &SshSession, is_installed: bool) -> Result<(), String> {
         match step {
             JoinStep::Install if is_installed => session.run(&format!("skep install < /dev/null && {ANSWERS}")).await.map(drop),
             JoinStep::Install => self.program.install(session, "").await,
@@ -272,11 +289,15 @@ impl<'a> Adding<'a> {
             JoinStep::Join => {
                 let _turn = self.joins.acquire().await.map_err(|e| e.to_string())?;
                 let host = session.client();
+                // Behind the one-to-one NAT of a cloud, the host does not know its public address.
+                let is_direct = target.login.port().is_none() && public(&target.name).is_some();
+                let is_public = self.advertise.is_empty() && self.has_public_managers() && is_direct;
+                let advertise = if is_public { &target.name } else { self.advertise };
                 with_leader(READY_LIMIT, async || {
                     // A failed attempt can use up the token.
                     let token = join_token(self.app, self.role.unwrap_or("worker"), TOKEN_LIFETIME, 1).await?;
                     let body = json!({
-                        "ListenAddr": "0.0.0.0:2377", "AdvertiseAddr": self.advertise, "RemoteAddrs": self.managers, "JoinToken": token,
+                        "ListenAddr": "0.0.0.0:2377", "AdvertiseAddr": advertise, "RemoteAddrs": self.managers, "JoinToken": token,
                     });
                     host.call("POST", "/swarm/join", Some(&body)).await.map_err(|e| e.to_string())
                 })

@@ -69,7 +69,7 @@ pub(super) struct ProbeFacts {
     /// True if dockerd is running.
     pub(super) has_docker: bool,
     /// Unreachable ports of managers with the cause.
-    blocked: Vec<(String, String)>,
+    pub(super) blocked: Vec<(String, String)>,
 }
 
 /// State of the swarm that the host must be compatible with.

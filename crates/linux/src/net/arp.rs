@@ -49,7 +49,7 @@ pub(super) fn probe(dev: &str, own: (Mac, Ipv4Addr), peers: &[(Mac, Ipv4Addr)], 
 
 /// Opens an ARP socket for one link in the calling thread's namespace.
 #[allow(unsafe_code)]
-pub(super) fn open(dev: &str) -> io::Result<OwnedFd> {
+pub(crate) fn open(dev: &str) -> io::Result<OwnedFd> {
     let protocol = RawProtocol::new(u32::from(ETH_P_ARP.to_be())).map(Protocol::from_raw);
     let socket = socket_with(AddressFamily::PACKET, SocketType::RAW, SocketFlags::CLOEXEC, protocol)?;
     let index = netdevice::name_to_index(&socket, dev)?;
@@ -73,7 +73,7 @@ pub(super) fn open(dev: &str) -> io::Result<OwnedFd> {
     Ok(socket)
 }
 
-pub(super) fn request(own: (Mac, Ipv4Addr), peer: (Mac, Ipv4Addr), size: u32) -> Vec<u8> {
+pub(crate) fn request(own: (Mac, Ipv4Addr), peer: (Mac, Ipv4Addr), size: u32) -> Vec<u8> {
     let mut out = Vec::new();
     out.extend(peer.0.0);
     out.extend(own.0.0);

@@ -107,7 +107,7 @@ fn neighbours(socket: &mut Socket, names: &BTreeMap<u32, String>, out: &mut Foun
             let dst = find(&attrs, 1).and_then(ip);
             let (Some(mac), Some(dst)) = (mac, dst) else { continue };
             match dst {
-                IpAddr::V4(dst) if family == 7 => {
+                IpAddr::V4(dst) if family == 7 && !seen::is_learned(state) => {
                     let bridged = dev == overlay::VXLAN && out.links.contains_key(overlay::BRIDGE);
                     out.fdb.insert((dev.clone(), mac), FdbEntry { dst, bridged });
                 }
@@ -129,7 +129,8 @@ pub(super) fn kind(info: &[u8]) -> LinkKind {
             let port = find(&data, 15).and_then(|b| b.try_into().ok()).map_or(0, u16::from_be_bytes);
             let local = find(&data, 4).and_then(ipv4).unwrap_or(Ipv4Addr::UNSPECIFIED);
             let answers = find(&data, 11).is_some_and(|b| b.first() == Some(&1));
-            LinkKind::Vxlan { id: find(&data, 1).map_or(0, |b| word(b, 0)), local, port, answers }
+            let learns = find(&data, 7).is_some_and(|b| b.first() == Some(&1));
+            LinkKind::Vxlan { id: find(&data, 1).map_or(0, |b| word(b, 0)), local, port, answers, learns }
         }
         // Skep finds its own link by name and ignores all others of these kinds.
         Some("wireguard" | "tun") => LinkKind::WireGuard { port: 0 },
@@ -159,7 +160,7 @@ fn child(kind: &str, data: &[(u16, &[u8])]) -> Option<ChildKind> {
     Some(ChildKind::Ipvlan(mode, flag))
 }
 
-pub(super) fn text(bytes: &[u8]) -> String {
+pub(crate) fn text(bytes: &[u8]) -> String {
     let end = bytes.iter().position(|b| *b == 0).unwrap_or(bytes.len());
     String::from_utf8_lossy(&bytes[..end]).into_owned()
 }
@@ -170,6 +171,6 @@ pub(super) fn ip(bytes: &[u8]) -> Option<IpAddr> {
     ipv4(bytes).map(IpAddr::from).or_else(six)
 }
 
-pub(super) fn ipv4(bytes: &[u8]) -> Option<Ipv4Addr> {
+pub(crate) fn ipv4(bytes: &[u8]) -> Option<Ipv4Addr> {
     <[u8; 4]>::try_from(bytes).ok().map(Ipv4Addr::from)
 }

@@ -60,7 +60,7 @@ fn macvlan() -> io::Result<()> {
     let own = File::open("/proc/thread-self/ns/net")?;
     let open = || Socket::open(SockProtocol::NetlinkRoute);
     let mut here = open()?;
-    let vxlan = LinkKind::Vxlan { id: 1, local: Ipv4Addr::LOCALHOST, port: 4789, answers: true };
+    let vxlan = LinkKind::Vxlan { id: 1, local: Ipv4Addr::LOCALHOST, port: 4789, answers: true, learns: false };
     let kind = ChildKind::Macvlan(MacvlanMode::Bridge);
     let share = LinkKind::Child { ns: Ns::Host, parent: "trial".to_owned(), kind };
     for (name, kind) in [("trial", vxlan), ("share", share)] {

@@ -135,14 +135,14 @@ pub(super) fn create(
             outside.request(msg)?;
             rename(here, name)
         }
-        LinkKind::Vxlan { id, local, port, answers } => {
+        LinkKind::Vxlan { id, local, port, answers, learns } => {
             msg.attr(IFLA_NET_NS_FD, &own_ns.as_raw_fd().to_ne_bytes());
             msg.nest(IFLA_LINKINFO, |m| {
                 m.text(INFO_KIND, "vxlan");
                 m.nest(INFO_DATA, |m| {
                     m.u32(1, *id);
                     m.attr(4, &local.octets());
-                    m.attr(7, &[0]); // learning
+                    m.attr(7, &[u8::from(*learns)]);
                     m.attr(11, &[u8::from(*answers)]); // "proxy"
                     m.attr(15, &port.to_be_bytes());
                 });

@@ -189,6 +189,11 @@ fn rules_of(socket: &mut Socket, version: IpVersion, out: &mut BTreeSet<RoutingR
     Ok(())
 }
 
+/// True if no program has added a forwarding entry with this state.
+pub(super) fn is_learned(state: u16) -> bool {
+    state & (NUD_PERMANENT | NUD_NOARP) == 0
+}
+
 fn neighbours(socket: &mut Socket, names: &BTreeMap<u32, String>, out: &mut ObservedNetwork) -> io::Result<()> {
     // Bridge entries that were not learned were added by Skep.
     let mut bridged = BTreeSet::new();
@@ -206,7 +211,7 @@ fn neighbours(socket: &mut Socket, names: &BTreeMap<u32, String>, out: &mut Obse
                 (2 | 10, _) if state & NUD_PERMANENT != 0 => {
                     out.neighbours.extend(addr.and_then(ip).map(|addr| ((dev.clone(), addr), mac)));
                 }
-                (7, Some(dst)) => _ = out.fdb.insert(key, FdbEntry { dst, bridged: false }),
+                (7, Some(dst)) if !is_learned(state) => _ = out.fdb.insert(key, FdbEntry { dst, bridged: false }),
                 (7, None) if state & NUD_NOARP != 0 => _ = bridged.insert(key),
                 _ => {}
             }

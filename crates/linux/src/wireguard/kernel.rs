@@ -1,13 +1,13 @@
 //! The kernel's WireGuard links, configured through generic netlink.
 
-use std::collections::BTreeMap;
 use std::io;
-use std::net::Ipv4Addr;
 
 use nix::sys::socket::SockProtocol;
+use skep_netplan::state::TunnelPeer;
 use skep_types::wireguard::PublicKey;
 
-use super::WireguardLink;
+use super::{KEEPALIVE, Peers, WireguardLink};
+use crate::net::dump::ipv4;
 use crate::net::msg::{ACK, CREATE, DUMP, EXCL, Msg, Socket, attrs, find};
 
 const NEWLINK: u16 = 16;
@@ -31,6 +31,7 @@ const DEVICE_PEERS: u16 = 8;
 const PEER_PUBLIC_KEY: u16 = 1;
 const PEER_FLAGS: u16 = 3;
 const PEER_ENDPOINT: u16 = 4;
+const PEER_KEEPALIVE: u16 = 5;
 const PEER_ALLOWED_IPS: u16 = 9;
 const REMOVE_ME: u32 = 1;
 const REPLACE_ALLOWED_IPS: u32 = 2;
@@ -83,23 +84,24 @@ impl WireguardLink for KernelLink {
         self.socket.request(msg)
     }
 
-    fn set_peer(&mut self, key: PublicKey, addr: Ipv4Addr, port: u16) -> io::Result<()> {
-        let mut endpoint = [0u8; 16];
-        endpoint[..2].copy_from_slice(&AF_INET.to_ne_bytes());
-        endpoint[2..4].copy_from_slice(&port.to_be_bytes());
-        endpoint[4..8].copy_from_slice(&addr.octets());
+    fn set_peer(&mut self, key: PublicKey, peer: &TunnelPeer, port: u16) -> io::Result<()> {
         let mut msg = self.message(SET_DEVICE, ACK);
         msg.nest(DEVICE_PEERS, |m| {
             m.nest(0, |m| {
                 m.attr(PEER_PUBLIC_KEY, &key.0);
                 m.u32(PEER_FLAGS, REPLACE_ALLOWED_IPS);
-                m.attr(PEER_ENDPOINT, &endpoint);
+                if let Some(addr) = peer.endpoint {
+                    m.attr(PEER_ENDPOINT, &[&AF_INET.to_ne_bytes()[..], &port.to_be_bytes(), &addr.octets(), &[0; 8]].concat());
+                }
+                m.attr(PEER_KEEPALIVE, &if peer.keeps_alive { KEEPALIVE } else { 0 }.to_ne_bytes());
                 m.nest(PEER_ALLOWED_IPS, |m| {
-                    m.nest(0, |m| {
-                        m.attr(ALLOWED_FAMILY, &AF_INET.to_ne_bytes());
-                        m.attr(ALLOWED_ADDR, &addr.octets());
-                        m.attr(ALLOWED_MASK, &[32]);
-                    });
+                    for addr in &peer.addresses {
+                        m.nest(0, |m| {
+                            m.attr(ALLOWED_FAMILY, &AF_INET.to_ne_bytes());
+                            m.attr(ALLOWED_ADDR, &addr.octets());
+                            m.attr(ALLOWED_MASK, &[32]);
+                        });
+                    }
                 });
             });
         });
@@ -117,16 +119,19 @@ impl WireguardLink for KernelLink {
         self.socket.request(msg)
     }
 
-    fn peers(&mut self) -> io::Result<BTreeMap<Ipv4Addr, PublicKey>> {
+    fn peers(&mut self) -> io::Result<Peers> {
         let msg = self.message(GET_DEVICE, DUMP);
-        let mut out = BTreeMap::new();
+        let mut out = Peers::new();
         for body in self.socket.dump(msg)? {
             let device = attrs(&body, 4);
             for (_, peer) in attrs(find(&device, DEVICE_PEERS).unwrap_or_default(), 0) {
                 let peer = attrs(peer, 0);
-                let key = find(&peer, PEER_PUBLIC_KEY).and_then(|k| k.try_into().ok()).map(PublicKey);
-                let addr = find(&peer, PEER_ENDPOINT).and_then(|e| <[u8; 4]>::try_from(e.get(4..8)?).ok());
-                out.extend(addr.map(Ipv4Addr::from).zip(key));
+                let Some(key) = find(&peer, PEER_PUBLIC_KEY).and_then(|k| k.try_into().ok()).map(PublicKey) else { continue };
+                let allowed = attrs(find(&peer, PEER_ALLOWED_IPS).unwrap_or_default(), 0);
+                // A peer with many addresses continues in the next message.
+                out.entry(key)
+                    .or_default()
+                    .extend(allowed.iter().filter_map(|(_, one)| ipv4(find(&attrs(one, 0), ALLOWED_ADDR)?)));
             }
         }
         Ok(out)

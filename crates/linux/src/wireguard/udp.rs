@@ -98,9 +98,11 @@ impl UdpSend for UdpSender {
             match self.send_run(&packets[sent..sent + n]).await {
                 Ok(()) => sent += n,
                 // The kernel or the link does not support this. From now on packets are sent one by one.
-                Err(e) if n > 1 && matches!(e.raw_os_error(), Some(libc::EIO | libc::EINVAL | libc::EOPNOTSUPP)) => {
+                Err(e) if n > 1 && matches!(e.raw_os_error(), Some(libc::EIO | libc::EOPNOTSUPP)) => {
                     self.whole.store(false, Ordering::Relaxed);
                 }
+                // The path to this peer has a smaller MTU. Single packets are fragmented.
+                Err(e) if n > 1 && matches!(e.raw_os_error(), Some(libc::EINVAL | libc::EMSGSIZE)) => break,
                 Err(e) => return Err(e),
             }
         }

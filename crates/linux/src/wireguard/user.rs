@@ -3,7 +3,6 @@
 //!
 //! It is configured through WireGuard's own protocol for such processes, on a socket in DIR.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::Ipv4Addr;
@@ -14,11 +13,12 @@ use std::time::Duration;
 
 use gotatun::device::DeviceBuilder;
 use gotatun::device::uapi::UapiServer;
+use skep_netplan::state::TunnelPeer;
 use skep_types::wireguard::PublicKey;
 use tokio::sync::watch;
 
 use super::udp::UdpSockets;
-use super::{WireguardLink, tun};
+use super::{KEEPALIVE, Peers, WireguardLink, tun};
 
 /// Name of the control socket.
 const SOCKET: &str = "control.sock";
@@ -154,24 +154,27 @@ impl WireguardLink for UserspaceLink {
         self.request(&format!("set=1\nprivate_key={private}\nlisten_port={port}\n\n")).map(drop)
     }
 
-    fn set_peer(&mut self, key: PublicKey, addr: Ipv4Addr, port: u16) -> io::Result<()> {
-        let peer = format!("public_key={key}\nendpoint={addr}:{port}\nreplace_allowed_ips=true\nallowed_ip={addr}/32");
-        self.request(&format!("set=1\n{peer}\n\n")).map(drop)
+    fn set_peer(&mut self, key: PublicKey, peer: &TunnelPeer, port: u16) -> io::Result<()> {
+        let mut lines = vec!["set=1".to_owned(), format!("public_key={key}"), "replace_allowed_ips=true".to_owned()];
+        lines.extend(peer.endpoint.map(|addr| format!("endpoint={addr}:{port}")));
+        lines.push(format!("persistent_keepalive_interval={}", if peer.keeps_alive { KEEPALIVE } else { 0 }));
+        lines.extend(peer.addresses.iter().map(|addr| format!("allowed_ip={addr}/32")));
+        self.request(&(lines.join("\n") + "\n\n")).map(drop)
     }
 
     fn delete_peer(&mut self, key: PublicKey) -> io::Result<()> {
         self.request(&format!("set=1\npublic_key={key}\nremove=true\n\n")).map(drop)
     }
 
-    fn peers(&mut self) -> io::Result<BTreeMap<Ipv4Addr, PublicKey>> {
-        let mut out = BTreeMap::new();
+    fn peers(&mut self) -> io::Result<Peers> {
+        let mut out = Peers::new();
         let mut peer = None;
         for (key, value) in self.request("get=1\n\n")? {
             match key.as_str() {
-                "public_key" => peer = value.parse::<PublicKey>().ok(),
+                "public_key" => peer = value.parse::<PublicKey>().ok().map(|key| out.entry(key).or_default()),
                 "allowed_ip" => {
                     let addr = value.split('/').next().and_then(|a| a.parse::<Ipv4Addr>().ok());
-                    out.extend(addr.zip(peer));
+                    peer.iter_mut().for_each(|addresses| addresses.extend(addr));
                 }
                 _ => {}
             }

@@ -51,7 +51,7 @@ fn underlay(n: u8) -> Ipv4Addr {
 fn peer(n: u8) -> Peer {
     let six = format!("fd77::{n}").parse().unwrap();
     let ingress_addr = Ipv4Addr::new(10, 255, 0, n);
-    Peer { node: node(n), addr: underlay(n), ingress_addr, wireguard: None, ipv6: Some(vec![six]) }
+    Peer { node: node(n), addr: underlay(n), ingress_addr, wireguard: None, ipv6: Some(vec![six]), path: Default::default() }
 }
 
 fn pairing(v4: &str, v6: &str) -> Option<Pairing> {

@@ -27,6 +27,12 @@ pub(super) fn change(store: &Store, request: &EntryRequest, now: Time) -> Result
     if let EntryRequest::Renew(names) = request {
         transaction.ops = renew(store, names, now)?;
     }
+    if let EntryRequest::Direct { floating, hook } = request {
+        let old = store.cluster().ok_or_else(|| rpc(Code::Internal, "the swarm is not set up yet"))?;
+        let way_in = Box::new(super::way_in::change(store, old, floating.as_deref(), hook.as_ref())?);
+        transaction.reads.push((ObjectKey::Cluster, old.meta.version));
+        transaction.ops.push(Op::PutCluster(Box::new(Cluster { way_in, ..Cluster::clone(old) })));
+    }
     let EntryRequest::Configure { email, url, root, reads_traefik, dns_hook, trusted_proxies, nodes, binding } = request else {
         return Ok(transaction);
     };

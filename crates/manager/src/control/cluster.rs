@@ -53,7 +53,15 @@ pub(crate) fn check(spec: &ClusterSpec) -> Result<(), ControlError> {
     if spec.node_cert_expiry < MIN_EXPIRY {
         return Err(invalid("minimum certificate expiry time is: 1h0m0s"));
     }
-    Ok(())
+    check_labels(&spec.labels)
+}
+
+/// Validates the labels of a swarm.
+///
+/// # Errors
+/// Names the permitted values.
+pub fn check_labels(labels: &skep_types::spec::Labels) -> Result<(), ControlError> {
+    skep_options::encryption::Encryption::read(labels).map(drop).map_err(invalid)
 }
 
 /// Applies new settings to the cluster object. Creates an unlock key if managers are to be locked, and replaces the

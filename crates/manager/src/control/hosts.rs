@@ -222,7 +222,12 @@ pub(crate) fn status(store: &Store, now: Time) -> EntryStatus {
         let name = node.spec.name.clone().unwrap_or_else(|| node.description.hostname.clone());
         EntryNode { name, id: Some(node.id), addr: node.addr, error: node_error(node) }
     });
+    let way_in = store.cluster().map(|cluster| cluster.way_in.clone()).unwrap_or_default();
     EntryStatus {
+        floating: way_in.floating,
+        holder: way_in.holder.map(|id| store.node_name(id)),
+        published: (!way_in.hook.is_empty()).then_some(way_in.published),
+        hook_error: way_in.error,
         has_root: !issuer.root.is_empty(),
         reads_traefik: issuer.reads_traefik,
         has_dns_hook: !issuer.dns_hook.is_empty(),

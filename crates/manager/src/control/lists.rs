@@ -9,12 +9,16 @@ use skep_types::control::{
     ControlResponse, ManagerHealth, NodeTasks, NodeView, ServiceTaskCounts, TaskSelection, TaskSubset, TaskView,
 };
 use skep_types::object::{Network, Node, NodeState, Service, Task, TaskState};
+use skep_types::spec::Role;
 use skep_types::{NodeId, ServiceId, TaskId, Time};
 use skep_wire::NodeHealth;
 
 use crate::ingress;
 use crate::outdated;
 use crate::shared::Shared;
+
+/// Time within which a promoted node usually joins the managers.
+const JOINING: std::time::Duration = std::time::Duration::from_secs(10);
 
 /// Returns the state of nodes that only the leader has.
 pub(crate) fn health<'a>(shared: &Shared, store: &Store, nodes: impl Iterator<Item = &'a Arc<Node>>) -> NodeHealth {
@@ -51,7 +55,8 @@ fn node_view(store: &Store, n: &Arc<Node>, health: &NodeHealth, full: Option<&Ar
         && let Some(message) = outdated::message(n)
             .or_else(|| ingress::message(n, full?))
             .or_else(|| own_problems(n))
-            .or_else(|| ingress::missing(store))
+            .or_else(|| skep_plan::underlay::problem(store, n))
+            .or_else(|| unjoined(n, now))
     {
         Arc::make_mut(&mut node).message = message;
     }
@@ -66,6 +71,13 @@ fn node_view(store: &Store, n: &Arc<Node>, health: &NodeHealth, full: Option<&Ar
     }
     let tasks = node_tasks(store, n.id);
     NodeView { node, tasks, health: if n.manager.is_some() { health.managers.get(&n.id).copied() } else { None } }
+}
+
+/// Returns the problem of a node that was promoted in vain.
+fn unjoined(n: &Node, now: Time) -> Option<String> {
+    let advice = "allow TCP connections from the managers to its port 2377, or undo it with `skep node demote`";
+    (n.spec.role == Role::Manager && n.manager.is_none() && now.since(n.meta.updated_at) > JOINING)
+        .then(|| format!("it was promoted, but has not joined the managers: {advice}"))
 }
 
 fn node_tasks(store: &Store, node: NodeId) -> NodeTasks {

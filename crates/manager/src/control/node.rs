@@ -14,19 +14,16 @@ use crate::error::{invalid, rpc};
 use crate::quorum::remains_without;
 use crate::shared::Shared;
 
-/// Checks whether a manager can give up its vote. `role` is its new role.
-fn may_lose_vote(shared: &Shared, store: &Store, node: NodeId, role: Role) -> Result<(), ControlError> {
+/// Checks whether a manager can give up its vote.
+fn may_lose_vote(shared: &Shared, store: &Store, node: NodeId) -> Result<(), ControlError> {
     let refuse = |text: &str| rpc(Code::FailedPrecondition, text);
     if store.managers().filter(|n| n.spec.is_voter()).count() <= 1 {
         return Err(refuse("attempting to demote the last manager of the swarm"));
     }
     let members = shared.raft.members();
     let id = node.to_string();
-    if role == Role::Worker && !members.iter().any(|m| m.peer.node_id == id) {
-        // The node was promoted but has not joined raft yet.
-        return Err(rpc(Code::NotFound, "can't find manager in raft memberlist"));
-    }
-    if !remains_without(&members, node) {
+    // Docker refuses to demote a node that was promoted but cannot join raft, which leaves no way back.
+    if members.iter().any(|m| m.peer.node_id == id) && !remains_without(&members, node) {
         return Err(refuse("can't remove member from the raft: this would result in a loss of quorum"));
     }
     Ok(())
@@ -44,7 +41,15 @@ pub(crate) async fn update(
             skep_options::check_node(&skep_options::without_kept(&spec.labels, &old.spec.labels)).map_err(invalid)?;
             check_version(shared, ObjectKey::Node(old.id), old.meta.version, version)?;
             if old.spec.is_voter() && !spec.is_voter() {
-                may_lose_vote(shared, store, old.id, spec.role)?;
+                may_lose_vote(shared, store, old.id)?;
+            }
+            if old.underlay.is_behind_router && spec.role == Role::Manager {
+                let name = store.node_name(old.id);
+                let text = format!(
+                    "promote {name}: it is behind a router, so other nodes cannot connect to it. If it has a public address, run \
+                     `skep swarm renew --advertise-addr ADDRESS` on it first"
+                );
+                return Err(rpc(Code::FailedPrecondition, text).into());
             }
             crate::outdated::check_update(store, &old, spec)?;
             let mut n = (*old).clone();
@@ -88,7 +93,7 @@ pub(crate) fn removal(store: &Store, n: &Node, now: Time) -> Transaction {
         reads.push((ObjectKey::Cluster, c.meta.version));
         let mut c = (**c).clone();
         ca::blacklist(&mut c, n.id, now);
-        skep_state::keep_lost_volumes(&mut c, n);
+        skep_state::keep_lost_volumes(&mut c, n, now);
         ops.push(Op::PutCluster(Box::new(c)));
     }
     Transaction::new(now, reads, ops)
@@ -102,7 +107,7 @@ pub(crate) async fn leaves(shared: &Shared, node: NodeId) -> Result<ControlRespo
                 // The node got a certificate but never connected, so delete it.
                 Some(n) if n.description == NodeDescription::default() => removal(store, n, now),
                 _ => {
-                    let op = Op::NodeState { node, state: NodeState::Down, message: "node left the swarm".into() };
+                    let op = Op::NodeState { node, state: NodeState::Down, message: Node::LEFT.into() };
                     Transaction::new(now, vec![], vec![op])
                 }
             };

@@ -66,12 +66,17 @@ impl KnownNodes {
     }
 }
 
-/// Returns the address that a node gets for a session from `peer`. `None` leaves it unchanged.
-pub(super) fn address(store: &Store, node: NodeId, claimed: Option<Ipv4Addr>, peer: IpAddr) -> Option<Ipv4Addr> {
-    let source = match peer.to_canonical() {
+/// Returns the IPv4 address from which a connection comes.
+pub(super) fn source(peer: IpAddr) -> Option<Ipv4Addr> {
+    match peer.to_canonical() {
         IpAddr::V4(ip) => Some(ip),
         IpAddr::V6(_) => None,
-    };
+    }
+}
+
+/// Returns the address that a node gets for a session from `peer`. `None` leaves it unchanged.
+pub(super) fn address(store: &Store, node: NodeId, claimed: Option<Ipv4Addr>, peer: IpAddr) -> Option<Ipv4Addr> {
+    let source = source(peer);
     let Some(addr) = claimed else { return source };
     let is_change = store.node(node).and_then(|own| own.addr).is_some_and(|old| old != addr);
     let is_taken = || store.nodes_with(NodeTag::Address(addr)).any(|other| other.id != node && other.state == NodeState::Ready);
@@ -90,7 +95,11 @@ pub(super) fn correct(store: &Store, node: &Node, new: &mut NodeDescription, is_
         correct_generations(store, node, volumes, is_worker && is_known);
     }
     let old = &node.description;
-    // A host that joins again has the name and the key of its former node.
+    // The key of a host permits taking the place of its node.
+    if new.host_key.is_some_and(|key| store.nodes_with(NodeTag::Host(key)).any(|other| other.id != node.id)) {
+        new.host_key = old.host_key;
+    }
+    // A host that joins as a new node has the name of its former one, and the same key for the tunnel.
     if !is_worker || *old == NodeDescription::default() {
         return String::new();
     }

@@ -8,8 +8,9 @@ use skep_state::{Change, Store};
 use skep_types::attach::HeldAddress;
 use skep_types::dataplane::{IngressBackend, IngressPort, IngressView, OverlayEndpoint, OverlayView, Peer, ServiceView};
 use skep_types::list::List;
-use skep_types::object::{DaemonStop, Network, Node, NodeState, Service, Task, TaskState};
+use skep_types::object::{Cluster, DaemonStop, Network, Node, NodeState, Service, Task, TaskState};
 use skep_types::spec::{NetworkAttachmentSpec, PortConfig, Protocol, PublishMode, ServiceMode};
+use skep_types::underlay::{NodePath, PlaneUnderlay, Probing};
 use skep_types::{Ipv4Net, NodeId};
 
 use super::entry;
@@ -60,6 +61,7 @@ fn shown_of_node(n: &Node) -> impl PartialEq + '_ {
         &n.description.ipv6,
         &n.attached,
         n.state == NodeState::Down,
+        n.path(),
         has_lost_containers(n),
     )
 }
@@ -107,7 +109,19 @@ pub(crate) fn affected(c: &Change) -> bool {
 pub(super) fn peer(n: &Node, with_key: bool) -> Option<Peer> {
     let wireguard = if with_key { n.description.wireguard } else { None };
     let ipv6 = n.description.ipv6.clone();
-    Some(Peer { node: n.id, addr: n.addr?, ingress_addr: n.ingress_addr?, wireguard, ipv6 })
+    let ingress_addr = n.ingress_addr.unwrap_or(Ipv4Addr::UNSPECIFIED);
+    Some(Peer { node: n.id, addr: n.addr?, ingress_addr, wireguard, ipv6, path: n.path() })
+}
+
+pub(super) fn underlay(cluster: &Cluster, node: &Node) -> PlaneUnderlay {
+    PlaneUnderlay {
+        stage: cluster.tunnel.stage,
+        relay: cluster.tunnel.relay.filter(|_relay| node.underlay.is_behind_router),
+        // A node does not probe itself.
+        path: NodePath { probing: Probing::default(), ..node.path() },
+        floating: cluster.way_in.floating.filter(|_addr| cluster.way_in.holder == Some(node.id)),
+        is_withdrawn: !node.wants_visitors(),
+    }
 }
 
 /// The short id of a container, which hosts use.

@@ -8,6 +8,7 @@ use skep_types::moving::{OrderState, VolumeReport};
 use skep_types::object::{NodeDescription, TaskStatus};
 use skep_types::spec::GenericResource;
 use skep_types::stamp::NodeVolumes;
+use skep_types::underlay::MAX_REPORTED;
 use skep_types::{NodeId, Time};
 
 /// Max length of a name in bytes, as for host names.
@@ -72,6 +73,12 @@ pub(super) fn limit_description(description: &mut NodeDescription) {
     });
     description.tls.take_if(|tls| tls.trust_root.len() + tls.issuer_subject.len() + tls.issuer_public_key.len() > MAX_LIST);
     description.ipv6.iter_mut().for_each(|all| all.truncate(MAX_ADDRESSES));
+    description.network.addresses.truncate(MAX_REPORTED);
+    description.network.routes.truncate(MAX_REPORTED);
+    description.network.addresses.retain(|net| net.prefix <= 32);
+    description.network.routes.retain(|net| net.prefix <= 32);
+    description.reach.silent.truncate(MAX_REPORTED);
+    description.reach.closed.truncate(MAX_REPORTED);
     description.volumes.iter_mut().for_each(NodeVolumes::limit);
 }
 

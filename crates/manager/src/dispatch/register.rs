@@ -1,12 +1,22 @@
 //! Updates a node object on the leader when its session begins: stores its description and marks it as ready. A removed
 //! node is never added again.
 
-use skep_types::object::NodeState;
+use std::net::Ipv4Addr;
+
+use skep_types::object::{NodeDescription, NodeState};
 use skep_wire::{ControlAnswer, Registration};
 
 use super::claims::correct;
+use super::duplicates::check_session;
 use super::limits::limit_description;
 use crate::shared::Shared;
+
+/// Returns the source of a session if a router has put it there.
+fn foreign_source(source: Ipv4Addr, claimed: Option<Ipv4Addr>, description: &NodeDescription) -> Option<Ipv4Addr> {
+    let own = &description.network.addresses;
+    let is_own = source.is_loopback() || claimed == Some(source) || own.iter().any(|own| own.addr == source);
+    (!is_own && !own.is_empty()).then_some(source)
+}
 
 pub(crate) async fn register(shared: &Shared, r: &Registration) -> ControlAnswer {
     // The returned index must cover everything that any manager has sent to this agent before.
@@ -18,6 +28,9 @@ pub(crate) async fn register(shared: &Shared, r: &Registration) -> ControlAnswer
         // The leader's tables are complete, so the node was removed.
         return ControlAnswer::Removed;
     };
+    if let Err(refusal) = check_session(shared, node, r).await {
+        return ControlAnswer::Error(refusal);
+    }
     let mut description = r.description.clone();
     limit_description(&mut description);
     let message = correct(&store, node, &mut description, shared.known_nodes.contains(r.node));
@@ -31,7 +44,12 @@ pub(crate) async fn register(shared: &Shared, r: &Registration) -> ControlAnswer
             n.description.clone_from(&description);
             n.addr = r.addr.or(n.addr);
             (n.state, n.busy, n.replace_at) = (NodeState::Ready, false, None);
-            n.message.clone_from(&message);
+            if r.source.is_some() || !n.message.starts_with(skep_types::object::Node::CLONED) {
+                n.message.clone_from(&message);
+            }
+            if let Some(source) = r.source {
+                n.underlay.seen_at = foreign_source(source, r.addr, &description);
+            }
         })
         .await;
     match written {

@@ -24,9 +24,10 @@ use futures_util::stream::FuturesUnordered;
 use skep_pki::Identity;
 use skep_types::NodeId;
 use skep_types::attach::{AttachmentRequests, AttachmentResponse};
-use skep_types::control::ControlRequest;
+use skep_types::control::{Code, ControlRequest};
 use skep_types::reason::Reason;
 use skep_types::session::{AgentMessage, ManagerMessage};
+use skep_types::underlay::UNDERLAY_FORMAT;
 use skep_wire::{AgentStream, ControlAnswer, ControlCall, Registration};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, watch};
@@ -35,7 +36,7 @@ use tokio_stream::StreamExt;
 
 use super::agent_view::AgentView;
 use super::attach::limit_requests;
-use super::claims::address;
+use super::claims::{address, source};
 use super::limits::{MAX_STATUSES, limit_description};
 use super::mailboxes::Mailbox;
 use super::secrets::{self, SecretAnswer};
@@ -164,12 +165,17 @@ impl<'a> AgentSession<'a> {
             };
         let heartbeats = Heartbeats::new(shared);
         let is_outdated = description.is_outdated();
+        let knows_duplicates = description.form >= UNDERLAY_FORMAT;
+        let source = source(peer.ip());
         let addr = address(&shared.store(), node, addr, peer.ip());
         limit_description(&mut description);
-        let registration = ControlCall::Register(Box::new(Registration { node, description, addr }));
+        let registration = ControlCall::Register(Box::new(Registration { node, description, addr, source }));
         let applied = match shared.call_once(registration).await {
             Ok(ControlAnswer::Noted { applied, .. }) => applied,
             Ok(ControlAnswer::Removed) => return Err(outbox.end(ManagerMessage::Removed).await),
+            Ok(ControlAnswer::Error(refusal)) if refusal.code == Code::AlreadyExists && knows_duplicates => {
+                return Err(outbox.end(ManagerMessage::Duplicate(refusal.message)).await);
+            }
             other => {
                 tracing::debug!(%node, ?other, "session: cannot register node");
                 return Err(outbox.end(redirect()).await);
@@ -454,7 +460,7 @@ async fn handle(shared: &Arc<Shared>, node: NodeId, message: AgentMessage, commi
         // The address stays the same during a session.
         AgentMessage::Hello { mut description, .. } | AgentMessage::Description(mut description) => {
             limit_description(&mut description);
-            let registration = ControlCall::Register(Box::new(Registration { node, description, addr: None }));
+            let registration = ControlCall::Register(Box::new(Registration { node, description, addr: None, source: None }));
             // The agent sends each description once, and begins its next session with the latest one.
             match shared.call_once(registration).await.map_err(|_| Ended)? {
                 ControlAnswer::NotLeader { .. } => Err(Ended),

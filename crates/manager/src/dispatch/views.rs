@@ -16,6 +16,7 @@ use skep_types::edits::PlaneEdits;
 use skep_types::entry::EntryView;
 use skep_types::list::{Keyed, List};
 use skep_types::object::{Network, Node, Service, Task};
+use skep_types::underlay::TunnelStage;
 use skep_types::{FileId, NetworkId, NodeId, ServiceId, TaskId};
 
 use super::{dataplane, entry, groups};
@@ -73,7 +74,7 @@ struct Common {
 pub(super) struct Views {
     pub(super) store: Arc<Store>,
     ingress: Option<NetworkId>,
-    /// Some network is encrypted, so peers have their keys.
+    /// The swarm has a tunnel, so peers have their keys.
     needs_keys: bool,
     all_peers: List<Peer>,
     /// Number of a node's containers on each network.
@@ -92,7 +93,8 @@ pub(super) struct Views {
 }
 
 fn needs_keys(store: &Store) -> bool {
-    store.networks().any(|network| network.spec.is_encrypted())
+    store.cluster().is_some_and(|cluster| cluster.tunnel.stage != TunnelStage::Off)
+        || store.networks().any(|network| network.spec.is_encrypted())
 }
 
 fn set<T: Keyed>(list: &mut List<T>, item: T, is_present: bool) {
@@ -149,7 +151,8 @@ impl Views {
             self.store = store;
             return Concerned::Nodes(BTreeSet::new());
         }
-        if !touched.networks.is_empty()
+        let stage = |store: &Store| store.cluster().map(|cluster| cluster.tunnel.stage);
+        if (!touched.networks.is_empty() || stage(&store) != stage(&self.store))
             && (store.ingress().map(|n| n.id) != self.ingress || needs_keys(&store) != self.needs_keys)
         {
             *self = Self::new(store);
@@ -241,6 +244,10 @@ impl Views {
     fn set_node(&mut self, node: &Node, is_present: bool, memberships: &mut Memberships) {
         if let Some(peer) = dataplane::peer(node, self.needs_keys) {
             set(&mut self.all_peers, peer, is_present);
+        }
+        // Only its own packets open its router, so it must know all nodes, and these must know it.
+        if let Some(ingress) = self.ingress.filter(|_ingress| node.underlay.is_behind_router) {
+            self.count_container(node.id, ingress, is_present, memberships);
         }
         for network in self.networks_of(node.id) {
             memberships.entry(network).or_default().insert(node.id);
@@ -375,6 +382,12 @@ impl Views {
             shown,
             entry: if has_entry { entry } else { None },
             lost,
+            underlay: self
+                .store
+                .cluster()
+                .zip(node)
+                .map(|(cluster, node)| dataplane::underlay(cluster, node))
+                .unwrap_or_default(),
         }
     }
 

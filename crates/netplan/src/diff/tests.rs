@@ -75,7 +75,14 @@ pub(crate) fn facts(g: &mut Gen) -> Facts {
         peers: (2..=nodes)
             .map(|n| {
                 let ipv6 = (n != 3).then(|| vec![Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, u16::from(n))]);
-                Peer { node: node(n), addr: Ipv4Addr::new(192, 168, 0, n), ingress_addr: ingress(n), wireguard: None, ipv6 }
+                Peer {
+                    node: node(n),
+                    addr: Ipv4Addr::new(192, 168, 0, n),
+                    ingress_addr: ingress(n),
+                    wireguard: None,
+                    ipv6,
+                    path: Default::default(),
+                }
             })
             .collect(),
         networks: vec![SharedPart::new(OverlayView {

@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use skep_types::gossip;
 use skep_types::netreport::{Finding, Severity};
 use skep_types::spec::Protocol;
+use skep_types::underlay::{Nat, TunnelStage};
 
 use super::Out;
 use super::commands::{self, Opening};
@@ -181,19 +182,26 @@ impl FirewallCheck {
     }
 
     fn add_node_ports(&mut self, facts: &Facts, member: &SwarmMember, host: &FirewallHost) {
-        let is_encrypted = member.seals_mesh() || member.plane.networks.iter().any(|network| network.encrypted);
+        let own = &member.plane.underlay;
+        let has_tunnel = own.stage != TunnelStage::Off;
+        let is_encrypted = member.plane.ingress.as_ref().is_some_and(|view| view.encrypted)
+            || member.plane.networks.iter().any(|network| network.encrypted);
+        let routers = member.plane.peers.iter().filter(|peer| peer.path.nat == Nat::Router).count();
+        let is_at_home = own.path.nat == Nat::Router;
+        let inside = || Some(facts.instance.tunnel());
+        if routers > 1 && host.is_manager {
+            let link = facts.instance.tunnel();
+            let packet = TracedPacket { from: link.clone(), to: link.clone(), ..self.incoming(IpVersion::V4) };
+            self.add(packet, Opening::Outgoing(link), true);
+        }
         let ports = [
             (Protocol::Tcp, host.manager_port, None, ConnectionState::New, host.is_manager),
-            (Protocol::Tcp, gossip::PORT, None, ConnectionState::New, true),
-            (Protocol::Udp, vxlan_port(member), None, ConnectionState::Untracked, true),
-            (Protocol::Udp, tunnel::port(member), None, ConnectionState::New, is_encrypted),
-            (
-                Protocol::Udp,
-                tunnel::inner_port(member),
-                Some(facts.instance.tunnel()),
-                ConnectionState::Untracked,
-                is_encrypted,
-            ),
+            (Protocol::Tcp, gossip::PORT, None, ConnectionState::New, !is_at_home),
+            (Protocol::Udp, vxlan_port(member), None, ConnectionState::Untracked, !member.seals_all()),
+            (Protocol::Udp, tunnel::port(member), None, ConnectionState::New, (is_encrypted || has_tunnel) && !is_at_home),
+            (Protocol::Udp, tunnel::inner_port(member), inside(), ConnectionState::Untracked, is_encrypted),
+            (Protocol::Udp, vxlan_port(member), inside(), ConnectionState::Untracked, has_tunnel),
+            (Protocol::Tcp, gossip::PORT, inside(), ConnectionState::New, is_at_home || routers > 0),
         ];
         let mut sources: Vec<Option<IpAddr>> =
             member.plane.peers.iter().take(SOURCES).map(|peer| Some(peer.addr.into())).collect();

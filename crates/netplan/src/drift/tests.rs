@@ -22,7 +22,7 @@ fn seen(state: &NetnsState) -> ObservedNetwork {
         routes: state.routes.clone(),
         rules: state.rules.clone(),
         neighbours: state.neighbours.clone().into_iter().collect(),
-        wireguard: state.wireguard.clone().into_iter().collect(),
+        wireguard: state.wireguard.iter().map(|(key, peer)| (key.clone(), peer.addresses.clone())).collect(),
         fdb: state.fdb.clone().into_iter().collect(),
         sysctls: state.sysctls.clone(),
         tables: state.tables.clone(),

@@ -69,7 +69,7 @@ pub(super) fn answers(
             state.neighbours.insert((mesh.clone(), placeholder), Mac::of(PLACEHOLDER));
             continue;
         }
-        for node in member.plane.peers.iter().map(|p| p.ingress_addr) {
+        for node in member.plane.peers.iter().filter_map(|peer| peer.on_ingress()) {
             if let Some(gateway) = facts.in_mesh(node, version) {
                 let mark = mark_of(instance, node);
                 lead(version, (mark, u32::MAX), mark, gateway);

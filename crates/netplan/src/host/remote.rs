@@ -1,14 +1,13 @@
 //! The entries of the host's namespace for other nodes and for their tasks on the ingress network.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
 use imbl::OrdMap;
-use skep_types::NodeId;
 use skep_types::dataplane::{IngressBackend, Peer};
 use skep_types::list::List;
-use skep_types::wireguard::PublicKey;
 
+use super::members::Members;
 use super::mesh::{mark_of, zone_of};
 use crate::arrival;
 use crate::facts::{Facts, SwarmMember};
@@ -22,17 +21,13 @@ use crate::version::{IpVersion, octets};
 pub(super) struct RemoteEntries {
     peers: List<Peer>,
     tasks: Locations<IngressBackend>,
-    /// Peers by underlay address. A host that has left and joined again is several of them.
-    hosts: BTreeSet<(Ipv4Addr, NodeId)>,
     /// Number of peers in each group of arrival nodes.
     groups: BTreeMap<u8, usize>,
     /// Ingress addresses of the tasks whose peer has changed in the last update.
     pub(super) moved: Vec<Ipv4Addr>,
     pub(super) neighbours: OrdMap<(String, IpAddr), Mac>,
     pub(super) fdb: OrdMap<(String, Mac), FdbEntry>,
-    pub(super) wireguard: OrdMap<(String, Ipv4Addr), PublicKey>,
-    /// Underlay addresses.
-    pub(super) members: Elements,
+    pub(super) members: Members,
     /// Marks by Ethernet address.
     pub(super) marks: Elements,
     /// Conntrack zones by Ethernet address.
@@ -52,8 +47,9 @@ impl RemoteEntries {
         // All removals come first, because an address can pass from any node or task to any other.
         for is_present in [false, true] {
             for peer in peers.iter().filter_map(|(old, new)| if is_present { *new } else { *old }) {
-                self.set_arrival_node(facts, peer, is_present);
-                self.set_host(facts, peer, is_present);
+                if let Some(addr) = peer.on_ingress() {
+                    self.set_arrival_node(facts, addr, member.plane.underlay.destination(peer), is_present);
+                }
             }
             for task in &tasks {
                 if let Some(peer) = if is_present { &task.new } else { &task.old } {
@@ -61,6 +57,7 @@ impl RemoteEntries {
                 }
             }
         }
+        self.members.follow(&peers, &member.plane.peers, &member.plane.underlay, &facts.instance.tunnel());
         self.moved = tasks.iter().map(|task| task.addr).collect();
     }
 
@@ -69,29 +66,17 @@ impl RemoteEntries {
         self.groups.iter().filter(|(_, count)| **count > 0).map(|(group, _)| *group).collect()
     }
 
-    fn set_arrival_node(&mut self, facts: &Facts, peer: &Peer, is_present: bool) {
-        let (addr, mac) = (peer.ingress_addr, Mac::of(peer.ingress_addr));
+    fn set_arrival_node(&mut self, facts: &Facts, addr: Ipv4Addr, dst: Ipv4Addr, is_present: bool) {
+        let mac = Mac::of(addr);
         let mark = mark_of(facts.instance, addr).to_ne_bytes();
         let value = |bytes: &[u8]| is_present.then(|| Datum::Value(bytes.to_vec()));
         set(&mut self.marks, mac.0.to_vec(), value(&mark));
         set(&mut self.zones, mac.0.to_vec(), value(&zone_of(addr).to_ne_bytes()));
         set(&mut self.macs, mark.to_vec(), value(&mac.0));
-        set(&mut self.fdb, (facts.instance.mesh(), mac), is_present.then_some(FdbEntry { dst: peer.addr, bridged: false }));
+        set(&mut self.fdb, (facts.instance.mesh(), mac), is_present.then_some(FdbEntry { dst, bridged: false }));
         self.set_neighbours(facts, addr, is_present.then_some(mac));
         let count = self.groups.entry(arrival::group(addr)).or_default();
         *count = if is_present { *count + 1 } else { count.saturating_sub(1) };
-    }
-
-    fn set_host(&mut self, facts: &Facts, peer: &Peer, is_present: bool) {
-        if is_present {
-            self.hosts.insert((peer.addr, peer.node));
-        } else {
-            self.hosts.remove(&(peer.addr, peer.node));
-        }
-        let nodes = || self.hosts.range((peer.addr, NodeId(0))..=(peer.addr, NodeId(u128::MAX)));
-        set(&mut self.members, peer.addr.octets().to_vec(), nodes().next().map(|_| Datum::None));
-        let key = nodes().rev().find_map(|(_, node)| self.peers.get(node)?.wireguard);
-        set(&mut self.wireguard, (facts.instance.tunnel(), peer.addr), key);
     }
 
     fn set_task(&mut self, facts: &Facts, addr: Ipv4Addr, peer: &Peer, is_present: bool) {

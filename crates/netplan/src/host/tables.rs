@@ -77,15 +77,19 @@ fn of_version(facts: &Facts, remote: &RemoteEntries, version: IpVersion, state: 
     if version == IpVersion::V4
         && let Some(member) = facts.member.as_ref()
     {
-        table.sets.insert("members".to_owned(), Set::new(&[Field::Ipv4], SetData::None).with(&remote.members));
+        table.sets.insert("members".to_owned(), Set::new(&[Field::Ipv4], SetData::None).with(&remote.members.addresses));
         forwarded.push(mesh::forged(vxlan_port(member)));
+        forwarded.extend(tunnel::forward(instance, member));
+        raw.push(join(vec![iif(&instance.probes()), verdict(Verdict::Drop)]));
         raw.push(tunnel::plain_in(instance, member));
         raw.extend(tunnel::untracked(member, LoadedProperty::IpSaddr));
         let leaving = tunnel::untracked(member, LoadedProperty::IpDaddr).into();
         table.chains.insert("rawout".to_owned(), base(ChainKind::Filter, HookPoint::Output, -300, leaving));
-        let rules = vec![mesh::input(vxlan_port(member)), tunnel::plain_in(instance, member)];
+        let mut rules = vec![mesh::input(vxlan_port(member)), tunnel::plain_in(instance, member)];
+        rules.extend(tunnel::required_in(instance, member));
         table.chains.insert("input".to_owned(), base(ChainKind::Filter, HookPoint::Input, 0, rules));
-        let rules = vec![tunnel::plain_out(instance, member)];
+        let mut rules = vec![tunnel::plain_out(instance, member)];
+        rules.extend(tunnel::required_out(instance, member));
         table.chains.insert("output".to_owned(), base(ChainKind::Filter, HookPoint::Output, 0, rules));
     }
     let mut chain = |name: &str, chain| table.chains.insert(name.to_owned(), chain);

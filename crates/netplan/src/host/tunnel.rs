@@ -1,5 +1,5 @@
-//! Encrypted overlay networks: their VXLAN packets use a separate UDP port, which a routing rule sends through a
-//! WireGuard link.
+//! The WireGuard link. If the swarm encrypts all traffic, VXLAN packets are sent to the addresses that nodes have on it. The packets of
+//! networks with the option `encrypted` use a separate UDP port, which a routing rule sends through it at any stage.
 //!
 //! Between nodes, only WireGuard packets are visible, on the port after the VXLAN port. Packets of encrypted networks
 //! are never sent or accepted unencrypted: without the WireGuard link they have no route, and nftables rules drop them
@@ -8,12 +8,13 @@
 use std::net::Ipv4Addr;
 
 use skep_types::Ipv4Net;
+use skep_types::underlay::{Nat, TunnelStage, tunnel_subnet};
 
 use super::remote::RemoteEntries;
 use super::vxlan_port;
 use crate::facts::{EndpointNetwork, Facts, SwarmMember, WIREGUARD_OVERHEAD};
 use crate::instance::Instance;
-use crate::nft::rule::{iif_not, in_set, join, oif_not, udp_to, verdict};
+use crate::nft::rule::{iif, iif_not, in_net, in_set, join, oif, oif_not, udp_to, verdict};
 use crate::nft::{Expr, LoadedProperty, Rule as NftRule, Verdict};
 use crate::state::{Link, LinkAddress, LinkKind, NetnsState, PortMode, Route, RoutingRule, Selector};
 use crate::version::IpVersion;
@@ -33,11 +34,13 @@ pub(crate) fn inner_port(member: &SwarmMember) -> u16 {
     vxlan_port(member).saturating_add(2)
 }
 
-/// Adds the WireGuard link with its peers and routes, if the ingress network or the network of a local container is
+/// Adds the WireGuard link with its peers and routes, if the swarm, the ingress network or the network of a local container is
 /// encrypted.
 pub(super) fn add(facts: &Facts, member: &SwarmMember, remote: &RemoteEntries, state: &mut NetnsState) {
     let attached = |id: String| facts.attached(&EndpointNetwork::Overlay(id)).next().is_some();
-    if !member.seals_mesh() && !member.plane.networks.iter().any(|n| n.encrypted && attached(n.id.to_string())) {
+    let own = &member.plane.underlay;
+    let has_network = || member.plane.networks.iter().any(|n| n.encrypted && attached(n.id.to_string()));
+    if own.stage == TunnelStage::Off && !member.seals_mesh() && !has_network() {
         return;
     }
     let (link, table) = (facts.instance.tunnel(), facts.instance.tunnel_table());
@@ -45,10 +48,18 @@ pub(super) fn add(facts: &Facts, member: &SwarmMember, remote: &RemoteEntries, s
     let kind = LinkKind::WireGuard { port: port(member) };
     let mtu = Some(member.mtu.saturating_sub(WIREGUARD_OVERHEAD));
     state.links.insert(dev(), Link { kind, mtu, mac: None, master: None, mode: PortMode::Usual });
-    state.wireguard = remote.wireguard.clone();
-    let dest = IpVersion::V4.everything();
-    state.routes.insert(Route { table, dest, gateway: None, dev: dev(), onlink: false });
-    state.rules.insert(RoutingRule { priority: 5001, version: IpVersion::V4, of: Selector::OwnUdp(inner_port(member)), table });
+    state.wireguard = remote.members.wireguard.clone();
+    if let Some(addr) = own.path.tunnel {
+        let prefix = tunnel_subnet(vxlan_port(member)).prefix;
+        state.addresses.insert(LinkAddress { dev: dev(), net: Ipv4Net::new(addr, prefix).into() });
+    }
+    // Behind a translation, only the route of the tunnel's subnet gives packets a source that peers accept.
+    if own.path.nat == Nat::None {
+        let dest = IpVersion::V4.everything();
+        state.routes.insert(Route { table, dest, gateway: None, dev: dev(), onlink: false });
+        let of = Selector::OwnUdp(inner_port(member));
+        state.rules.insert(RoutingRule { priority: 5001, version: IpVersion::V4, of, table });
+    }
     // Peers are reached through other links, so the source check must be loose. The kernel supports this only on links
     // with an address.
     state.addresses.insert(LinkAddress { dev: dev(), net: Ipv4Net::new(ADDRESS, 32).into() });
@@ -63,6 +74,34 @@ pub(super) fn plain_in(instance: Instance, member: &SwarmMember) -> NftRule {
 /// Drops unencrypted outgoing packets of encrypted networks.
 pub(super) fn plain_out(instance: Instance, member: &SwarmMember) -> NftRule {
     join(vec![oif_not(&instance.tunnel()), udp_to(inner_port(member)), verdict(Verdict::Drop)])
+}
+
+/// Drops all VXLAN packets that arrive outside of the tunnel. Their source proves nothing.
+pub(super) fn required_in(instance: Instance, member: &SwarmMember) -> Option<NftRule> {
+    (member.plane.underlay.stage == TunnelStage::Required)
+        .then(|| join(vec![iif_not(&instance.tunnel()), udp_to(vxlan_port(member)), verdict(Verdict::Drop)]))
+}
+
+/// Drops VXLAN packets that would take the default route because the tunnel is missing.
+pub(super) fn required_out(instance: Instance, member: &SwarmMember) -> Option<NftRule> {
+    let port = vxlan_port(member);
+    let destination = match member.plane.underlay.stage {
+        TunnelStage::Off => return None,
+        // Peers at the previous stage still probe outside of it.
+        TunnelStage::Prepared | TunnelStage::Used => in_net(LoadedProperty::IpDaddr, tunnel_subnet(port).into()),
+        TunnelStage::Required => Vec::new(),
+    };
+    Some(join(vec![oif_not(&instance.tunnel()), udp_to(port), destination, verdict(Verdict::Drop)]))
+}
+
+/// Chain `forw`: the tunnel connects hosts. Only a relay forwards its packets, and only back into it.
+pub(super) fn forward(instance: Instance, member: &SwarmMember) -> Vec<NftRule> {
+    if member.plane.underlay.stage == TunnelStage::Off {
+        return Vec::new();
+    }
+    let link = instance.tunnel();
+    let sides = [[iif(&link), oif_not(&link)], [iif_not(&link), oif(&link)]];
+    sides.map(|[from, to]| join(vec![from, to, verdict(Verdict::Drop)])).into()
 }
 
 /// Excludes VXLAN packets between members from connection tracking. Each inner flow has its own source port, so
@@ -107,6 +146,7 @@ mod tests {
             ingress_addr: Ipv4Addr::new(10, 255, 0, 2),
             wireguard: key.map(|k| PublicKey([k; 32])),
             ipv6: None,
+            path: Default::default(),
         };
         let plane =
             DataPlane { peers: [peer].into_iter().collect(), networks: vec![SharedPart::new(view)], ..DataPlane::default() };
@@ -194,9 +234,30 @@ mod tests {
         let at = Ipv4Addr::new(192, 168, 0, 2);
         let steps = apply(&mut applied, &host::host(&facts(true, Some(2))));
         let (old, new) = (PublicKey([1; 32]), PublicKey([2; 32]));
-        assert_eq!(steps, [NetworkStep::DelPeer(LINK.to_owned(), at, old), NetworkStep::SetPeer(LINK.to_owned(), at, new)]);
+        let peer = crate::state::TunnelPeer { endpoint: Some(at), addresses: [at].into(), keeps_alive: false };
+        assert_eq!(steps, [NetworkStep::DelPeer(LINK.to_owned(), old), NetworkStep::SetPeer(LINK.to_owned(), new, peer)]);
         // A node without a key is not a peer: no packets are sent to it.
         let steps = apply(&mut applied, &host::host(&facts(true, None)));
-        assert_eq!(steps, [NetworkStep::DelPeer(LINK.to_owned(), at, new)]);
+        assert_eq!(steps, [NetworkStep::DelPeer(LINK.to_owned(), new)]);
+    }
+
+    #[test]
+    fn stages_of_the_tunnel_replace_no_link_and_no_peer() {
+        let at = |stage| {
+            let mut facts = facts(false, Some(1));
+            let plane = &mut facts.member.as_mut().unwrap().plane;
+            plane.underlay.stage = stage;
+            plane.underlay.path.tunnel = Some(Ipv4Addr::new(255, 199, 0, 1));
+            plane.peers.change_each(|peer| peer.path.tunnel = Some(Ipv4Addr::new(255, 199, 0, 2)));
+            [host::host(&facts), overlay::overlay(&facts, &NET.to_string()).unwrap()]
+        };
+        let mut applied = at(TunnelStage::Prepared);
+        for stage in [TunnelStage::Used, TunnelStage::Required] {
+            for (applied, desired) in applied.iter_mut().zip(at(stage)) {
+                let steps = apply(applied, &desired);
+                assert!(steps.iter().all(|step| matches!(step, NetworkStep::SetLink(..) | NetworkStep::Nft(..))), "{steps:?}");
+            }
+        }
+        assert_eq!(applied[1].links[overlay::VXLAN].mtu, Some(1390));
     }
 }

@@ -125,6 +125,7 @@ fn set_backends(facts: &mut Facts, hosts: std::ops::Range<u8>) {
 
 fn peer(n: u8) -> Peer {
     Peer {
+        path: Default::default(),
         node: NodeId(n.into()),
         addr: [192, 168, 0, n].into(),
         ingress_addr: [10, 255, 0, n].into(),

@@ -143,7 +143,7 @@ async fn locked_manager_waits_for_unlock_key() {
     late.reopen().await;
     assert_eq!(late.node.info().state, LocalState::Locked);
     late.node.leave(true).await.unwrap();
-    assert!(std::fs::read_dir(late.dir.path()).unwrap().next().is_none());
+    assert!(std::fs::read_dir(late.dir.path()).unwrap().all(|file| file.unwrap().file_name() == "host.key"));
 
     update_swarm(&all[1], |s| s.auto_lock = false, (false, false, false)).await.unwrap();
     until!("keys are open again", all.iter().all(|m| !is_sealed(m)));
@@ -319,9 +319,9 @@ async fn certificates_are_renewed_before_they_expire() {
     let mut wrong = c.worker_token.clone();
     let last = if wrong.pop() == Some('1') { '2' } else { '1' };
     wrong.push(last);
-    let e = b.node.renew(&wrong, "").await.unwrap_err();
+    let e = b.node.renew(renewal(&wrong, "")).await.unwrap_err();
     assert!(e.message.ends_with("A valid join token is necessary to join this cluster"), "{e}");
-    b.node.renew(&c.worker_token, "").await.unwrap();
+    b.node.renew(renewal(&c.worker_token, "")).await.unwrap();
     assert_eq!(b.node.info().node_id, Some(id));
     until!("it is ready again, as the node that it was", {
         let all = nodes(&a).await;
@@ -333,7 +333,7 @@ async fn certificates_are_renewed_before_they_expire() {
     until!("it is down", nodes(&a).await.iter().any(|n| n.node.id == id && n.node.state == NodeState::Down));
     a.node.call(ControlRequest::RemoveNode { target: id.to_string(), force: false }).await.unwrap();
     b.reopen().await;
-    let e = b.node.renew(&c.worker_token, &a.addr).await.unwrap_err();
+    let e = b.node.renew(renewal(&c.worker_token, &a.addr)).await.unwrap_err();
     assert!(e.message.contains(&format!("node {id} is not part of this swarm: it was removed")), "{e}");
     assert!(cluster(&a).await.blacklist.contains_key(&id));
 }
@@ -363,7 +363,7 @@ async fn managers_with_expired_certificates_renew_them_alone() {
                 m.node.unlock(&key).await.unwrap();
             } else {
                 assert!(m.node.info().error.ends_with("skep swarm renew"), "{}", m.node.info().error);
-                m.node.renew("", "").await.unwrap();
+                m.node.renew(renewal("", "")).await.unwrap();
             }
         }
         until!("there is a leader", all[0].node.call(ControlRequest::ListNodes).await.is_ok());
@@ -388,4 +388,8 @@ async fn swarm_uses_root_certificate_of_operator() {
     b.join(&a, &c.worker_token).await.unwrap();
     let e = Machine::new("c").await.join(&a, &c.worker_token.replace("SWMTKN-1-", "SWMTKN-2-1-")).await.unwrap_err();
     assert!(e.message.contains("FIPS"), "{e}");
+}
+
+fn renewal(token: &str, remote: &str) -> skep_types::certificate::RenewRequest {
+    skep_types::certificate::RenewRequest { token: token.to_owned(), remote: remote.to_owned(), advertise: None }
 }

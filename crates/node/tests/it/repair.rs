@@ -203,6 +203,8 @@ async fn damaged_files_are_reported_and_wiped_manager_rejoins() {
         std::fs::rename(&kept, file).unwrap();
     }
     all[2].node.leave(false).await.unwrap();
+    // It has lost its whole disk.
+    std::fs::remove_file(all[2].dir.path().join("host.key")).unwrap();
     let token = cluster(&all[0]).await.manager_token.clone();
     let new = all[2].join(&all[0], &token).await.unwrap();
     assert_ne!(new, id);

@@ -158,7 +158,7 @@ async fn roles_change_and_nodes_leave() {
     c.node.leave(false).await.unwrap();
     assert!(c.host.containers.borrow().is_empty());
     until!("all on the last one", a.host.running() == 3);
-    assert!(std::fs::read_dir(c.dir.path()).unwrap().next().is_none());
+    assert!(std::fs::read_dir(c.dir.path()).unwrap().all(|file| file.unwrap().file_name() == "host.key"));
     let e = a.node.call(ControlRequest::RemoveNode { target: b_id.to_string(), force: false }).await.unwrap_err();
     assert_eq!(e.message, format!("rpc error: code = FailedPrecondition desc = node {b_id} is not down and can't be removed"));
     until!("left node is down", nodes(&a).await.iter().any(|n| n.node.id == c_id && n.node.state == NodeState::Down));
@@ -258,7 +258,13 @@ async fn limited_join_tokens_admit_only_allowed_hosts() {
     let twice = limited_token(&a, Role::Worker, None, 2).await;
     let root = skep_wire::fetch_root(&a.addr, &skep_pki::JoinToken::parse(&twice).unwrap()).await.unwrap().pem;
     let csr = skep_pki::key_pair().unwrap().1;
-    let request = CertificateRequest { csr, token: twice.clone(), availability: Availability::Active, expired: String::new() };
+    let request = CertificateRequest {
+        csr,
+        token: twice.clone(),
+        availability: Availability::Active,
+        expired: String::new(),
+        returning: None,
+    };
     let first = skep_wire::request_certificate(&a.addr, &root, request.clone()).await.unwrap().unwrap();
     let again = skep_wire::request_certificate(&b.addr, &root, request.clone()).await.unwrap().unwrap();
     assert_eq!((first.node, nodes(&a).await.len()), (again.node, 3));

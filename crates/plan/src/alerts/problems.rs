@@ -50,8 +50,9 @@ pub struct Problem {
 /// Returns all present problems. `notices` are problems of nodes that are not in the tables.
 #[must_use]
 pub fn problems(store: &Store, notices: &BTreeMap<NodeId, String>, now: Time) -> Vec<Problem> {
-    let nodes =
-        store.nodes().filter_map(|node| node_problem(node, notices.get(&node.id)).or_else(|| backup_problem(store, node)));
+    let nodes = store
+        .nodes()
+        .filter_map(|node| node_problem(store, node, notices.get(&node.id)).or_else(|| backup_problem(store, node)));
     let disks = store.nodes().filter_map(|node| disk_problem(node));
     let certificates = super::certificates::problems(store, now);
     let failing = failing_services(store);
@@ -82,7 +83,7 @@ fn name(node: &Node) -> &str {
     node.spec.name.as_deref().unwrap_or(&node.description.hostname)
 }
 
-fn node_problem(node: &Node, notice: Option<&String>) -> Option<Problem> {
+fn node_problem(store: &Store, node: &Node, notice: Option<&String>) -> Option<Problem> {
     let since = Some(node.state_since).filter(|since| since.0 != 0);
     let (since, text) = match node.state {
         NodeState::Down => (since, "does not answer".to_owned()),
@@ -92,6 +93,11 @@ fn node_problem(node: &Node, notice: Option<&String>) -> Option<Problem> {
         _ if notice.is_none() && !node.description.warning.is_empty() && !node.description.has_full_disk => {
             let text = format!("node {}: {}", name(node), node.description.warning);
             return Some(Problem { subject: AlertSubject::Node(node.id), since: None, text, severity: Severity::Warning });
+        }
+        _ if notice.is_none() => {
+            let text = format!("node {}: {}", name(node), crate::underlay::problem(store, node)?);
+            let severity = if node.description.reach.silent.is_empty() { Severity::Warning } else { Severity::Failure };
+            return Some(Problem { subject: AlertSubject::Node(node.id), since: None, text, severity });
         }
         _ => (None, notice?.clone()),
     };

@@ -1,6 +1,7 @@
 //! Tests that tasks start only with the newest files of their volumes, whatever happens to their services and nodes.
 
 mod groups;
+mod returned;
 mod split;
 mod together;
 

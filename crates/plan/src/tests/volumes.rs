@@ -272,7 +272,7 @@ fn constraints_and_removal_of_the_node_end_the_wait() {
         let mut w = database(2, wait);
         let home = w.place();
         let mut cluster = (**w.store.cluster().unwrap()).clone();
-        skep_state::keep_lost_volumes(&mut cluster, w.store.node(NodeId(home)).unwrap());
+        skep_state::keep_lost_volumes(&mut cluster, w.store.node(NodeId(home)).unwrap(), w.now);
         w.write(vec![Op::DeleteNode(NodeId(home)), Op::PutCluster(Box::new(cluster))]);
         w.settle();
         assert_eq!(w.place(), if moves { 3 - home } else { 0 }, "{wait}");

@@ -1,7 +1,7 @@
 //! Writes the records of volumes. A record begins with the first task that uses the volume, and ends when a user removes its files.
 //!
-//! A report of a node never changes a holder. Only the managers do that: here when a task starts without its files, and in moves,
-//! failovers and `volume use`.
+//! A report of a node never takes files from a node of the swarm. Only the managers do that: here when a task starts without its files,
+//! and in moves, failovers and `volume use`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

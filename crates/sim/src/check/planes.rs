@@ -2,6 +2,7 @@
 
 use skep_types::dataplane::DataPlane;
 use skep_types::edits::PlaneEdits;
+use skep_types::entry::EntryView;
 use skep_types::session::{AgentMessage, ManagerMessage};
 
 use crate::world::World;
@@ -73,7 +74,8 @@ pub(crate) fn planes_are_complete(world: &World) -> Result<(), String> {
         if applied != expected {
             return Err(format!("host {i} lacks {:?}", PlaneEdits::between(&applied, &expected)));
         }
-        if host.executor.routes().as_ref() != expected.entry.as_deref() {
+        let is_withdrawn = expected.underlay.is_withdrawn;
+        if host.executor.routes() != expected.entry.map(|view| EntryView { is_withdrawn, ..EntryView::clone(&view) }) {
             return Err(format!("the entry of host {i} has old routes"));
         }
     }

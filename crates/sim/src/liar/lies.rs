@@ -203,7 +203,12 @@ impl Lies<'_> {
         let other = self.some_node().id;
         match self.rng.below(4) {
             0 => ControlCall::Statuses { reports: self.statuses().into_iter().map(|report| (other, report)).collect() },
-            1 => ControlCall::Register(Box::new(Registration { node: other, description: self.description(), addr: None })),
+            1 => ControlCall::Register(Box::new(Registration {
+                node: other,
+                description: self.description(),
+                addr: None,
+                source: None,
+            })),
             2 => ControlCall::Request(Box::new(ControlRequest::NodeLeaves { node: other })),
             _ => {
                 let manager = self.one(&[self.node, other]);

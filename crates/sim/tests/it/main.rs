@@ -10,6 +10,7 @@ mod groups;
 mod lease;
 mod liar;
 mod load;
+mod partitions;
 mod previews;
 mod seeds;
 mod volumes;

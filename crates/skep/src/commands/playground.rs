@@ -54,6 +54,11 @@ pub(crate) enum Action {
         /// Name of the host
         host: String,
     },
+    /// Give a host or its router another address, or its first one again
+    Readdress {
+        /// Name of the host
+        host: String,
+    },
     /// Forward DNS queries of a host to the machine
     #[command(hide = true)]
     Resolver {
@@ -130,6 +135,11 @@ async fn act(action: Action, place: PlaygroundConfig) -> Result<ExitCode, Playgr
             let playground = Playground::find(place)?;
             playground.lan.heal(&playground.place, playground.host(&host)?)?;
             say(format_args!("{host} is connected to the network"));
+        }
+        Action::Readdress { host } => {
+            let playground = Playground::find(place)?;
+            let address = playground.lan.readdress(&playground.place, playground.host(&host)?)?;
+            say(format_args!("{host} now has the address {address}"));
         }
         // Handled before the runtime is started.
         Action::Resolver { .. } => {}

@@ -13,6 +13,7 @@ use skep_node::{ManagerExtensions, SecretDrivers, SwarmNode};
 use skep_outbound::{Acme, HttpAlerts};
 use skep_runner::TaskRunner;
 use skep_types::NodeId;
+use skep_types::certificate::RenewRequest;
 use skep_types::container::Event;
 use skep_types::control::{
     Code, ControlError, ControlRequest, ControlResponse, InitRequest, JoinRequest, RestoreRequest, SwarmInfo, SwarmStatus,
@@ -62,7 +63,8 @@ impl ClusterApi {
         entry: Arc<NodeEntry>,
         backups: Arc<dyn skep_node::SwarmBackups>,
     ) -> Result<Self, AnyError> {
-        let interfaces = skep_linux::runtime::interface_addresses();
+        let probes = skep_linux::underlay::Probes::new(engine.net.host().claim()?);
+        let underlay = Arc::new(super::underlay::HostUnderlay::new(probes));
         let extensions = ManagerExtensions {
             secrets: Some(Arc::new(SecretPlugins(Arc::clone(&engine.plugins)))),
             scale_sources: Some(Arc::new(SourceReader)),
@@ -71,7 +73,7 @@ impl ClusterApi {
             authority: Some(Arc::new(Acme)),
             backups: Some(backups),
         };
-        let node = SwarmNode::open_at(&live.get().swarm_dir(), runner, &interfaces, extensions).await?;
+        let node = SwarmNode::open_at(&live.get().swarm_dir(), runner, Some(underlay), extensions).await?;
         tokio::spawn(forward_events(node.events(), Arc::clone(&engine)));
         Ok(Self { node, engine, live, images, entry })
     }
@@ -193,8 +195,8 @@ impl skep_api::SwarmBackend for ClusterApi {
         Ok(id)
     }
 
-    async fn renew(&self, token: &str, remote: &str) -> ApiResult<()> {
-        self.node.renew(token, remote).await
+    async fn renew(&self, request: RenewRequest) -> ApiResult<()> {
+        self.node.renew(request).await
     }
 
     async fn counts(&self) -> Option<SwarmCounts> {

@@ -35,6 +35,9 @@ pub struct SwarmStatus {
     pub managers: Vec<ManagerPosition>,
     /// Certificates of all nodes: node id, host name, start and end of the validity.
     pub certificates: Vec<(NodeId, String, Time, Time)>,
+    /// The tunnel between the nodes.
+    #[serde(default)]
+    pub tunnel: crate::underlay::SwarmTunnel,
 }
 
 /// Raft state of a manager.

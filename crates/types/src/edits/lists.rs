@@ -10,6 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::dataplane::{IngressBackend, IngressPort, OverlayEndpoint, OverlayView, Peer, ServiceView, SharedPart};
 use crate::entry::{ChallengeAnswer, EntryCertificate, Route};
 use crate::list::{self, ItemChange, Keyed, List};
+use crate::underlay::{Nat, NodePath, Probing};
 use crate::{NodeId, TaskId};
 
 /// Items to put, keys to remove, and changes `E` of the lists within items.
@@ -137,14 +138,19 @@ fn whole((upper, lower): (u64, u64)) -> u128 {
     (u128::from(upper) << 64) | u128::from(lower)
 }
 
+const USUAL_PATH: NodePath = NodePath { tunnel: None, nat: Nat::None, probing: Probing::Expected };
+
 impl Item for Peer {
     fn write<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
-        (halves(self.node.0), self.addr.to_bits(), self.ingress_addr.to_bits(), &self.wireguard, &self.ipv6).serialize(s)
+        // Most peers have the usual path, which takes one byte.
+        let path = Some(self.path).filter(|path| *path != USUAL_PATH);
+        (halves(self.node.0), self.addr.to_bits(), self.ingress_addr.to_bits(), &self.wireguard, &self.ipv6, path).serialize(s)
     }
 
     fn read<'de, D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
-        let (node, addr, ingress_addr, wireguard, ipv6): (_, u32, u32, _, _) = Deserialize::deserialize(d)?;
-        Ok(Self { node: NodeId(whole(node)), addr: addr.into(), ingress_addr: ingress_addr.into(), wireguard, ipv6 })
+        let (node, addr, ingress_addr, wireguard, ipv6, path): (_, u32, u32, _, _, Option<_>) = Deserialize::deserialize(d)?;
+        let path = path.unwrap_or(USUAL_PATH);
+        Ok(Self { node: NodeId(whole(node)), addr: addr.into(), ingress_addr: ingress_addr.into(), wireguard, ipv6, path })
     }
 }
 

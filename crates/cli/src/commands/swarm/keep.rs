@@ -61,17 +61,23 @@ pub(super) async fn restore(app: &App, matches: &Matches) -> Result<u8, Failure>
     let answer = app.unversioned().exchange("POST", &path, headers, bytes.into()).await?;
     let id: Value = serde_json::from_slice(&answer).unwrap_or_default();
     print(&format!(
-        "Swarm restored: current node ({}) is now its only manager. Join the other nodes to the swarm again.\n",
+        "Swarm restored: current node ({}) is now its only manager. Nodes that do not return by themselves need its address: skep swarm renew ADDRESS\n",
         id.as_str().unwrap_or_default()
     ))?;
     Ok(0)
 }
 
 pub(super) async fn renew(app: &App, matches: &Matches) -> Result<u8, Failure> {
-    let body =
-        json!(RenewBody { join_token: matches.text_or_empty("token").to_owned(), remote_addr: matches.arg(0).to_owned() });
-    app.unversioned().call("POST", "/skep/v1/swarm/renew", Some(&body)).await?;
+    let body = RenewBody {
+        join_token: matches.text_or_empty("token").to_owned(),
+        remote_addr: matches.arg(0).to_owned(),
+        advertise_addr: matches.text_or_empty("advertise-addr").to_owned(),
+    };
+    app.unversioned().call("POST", "/skep/v1/swarm/renew", Some(&json!(body))).await?;
     print("Certificate renewed.\n")?;
+    if !body.remote_addr.is_empty() || !body.advertise_addr.is_empty() {
+        print("This node is connected to the managers.\n")?;
+    }
     Ok(0)
 }
 

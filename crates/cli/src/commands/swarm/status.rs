@@ -1,7 +1,7 @@
 //! Output of `swarm status`: quorum, Raft log, managers and certificates.
 
 use skep_own_api::recovery::RecoveryReport;
-use skep_own_api::swarm::Status;
+use skep_own_api::swarm::{Encryption, Status};
 
 use crate::output::human::ago_text;
 
@@ -62,6 +62,14 @@ pub(super) fn table(status: &Status) -> String {
         (0, _) => "Snapshot:  none yet\n".to_owned(),
         (i, Some(age)) => format!("Snapshot:  up to entry {i}, {} old, {} bytes\n", short(age), snapshot.bytes),
         (i, None) => format!("Snapshot:  up to entry {i}, {} bytes\n", snapshot.bytes),
+    };
+    out += match status.encryption {
+        Some(Encryption::On) => "Network:   all traffic between nodes is encrypted\n",
+        Some(Encryption::Starting) => {
+            "Network:   not encrypted yet; if that lasts, skep why names the node that it waits for\n"
+        }
+        Some(Encryption::Off) => "Network:   traffic between nodes is not encrypted\n",
+        None => "",
     };
     let heads = |h: &[&str]| h.iter().map(|t| (*t).to_owned()).collect::<Vec<_>>();
     let mut rows = vec![heads(&["MANAGER", "HOSTNAME", "ADDRESS", "STATUS", "ENTRY", "LAG"])];

@@ -16,9 +16,9 @@ use crate::swarm::needs;
 const FULL: u64 = 24 << 20;
 
 /// A server that records the bodies of its requests.
-struct Inbox {
-    address: String,
-    bodies: Arc<Mutex<Vec<Value>>>,
+pub(super) struct Inbox {
+    pub(super) address: String,
+    pub(super) bodies: Arc<Mutex<Vec<Value>>>,
 }
 
 /// Reads a request, and returns its path and body.
@@ -38,7 +38,7 @@ fn read(client: &mut TcpStream) -> Option<(String, Value)> {
 
 impl Inbox {
     /// Listens on an address of the test's own network. Requests for other paths than `/secret` are refused.
-    fn open(on: Ipv4Addr) -> Self {
+    pub(super) fn open(on: Ipv4Addr) -> Self {
         let listener = TcpListener::bind((on, 0)).expect("a free port");
         let address = listener.local_addr().expect("an address").to_string();
         let bodies = Arc::new(Mutex::new(Vec::new()));

@@ -17,13 +17,13 @@ const TUNNEL: u16 = 4790;
 const INNER: u16 = 4791;
 
 /// A packet capture on a host's link.
-struct Tap {
+pub(super) struct Tap {
     process: Child,
     file: PathBuf,
 }
 
 impl Tap {
-    fn on(bed: &Testbed, host: &str) -> Self {
+    pub(super) fn on(bed: &Testbed, host: &str) -> Self {
         let file = bed.playground.place.run.join(format!("{host}.pcap"));
         let ns = netns_path(&bed.playground.place, host);
         let process = Command::new("nsenter")
@@ -37,7 +37,7 @@ impl Tap {
     }
 
     /// True if a captured packet contains the text.
-    fn saw(&self, text: &str) -> bool {
+    pub(super) fn saw(&self, text: &str) -> bool {
         let seen = std::fs::read(&self.file).unwrap_or_default();
         seen.windows(text.len()).any(|w| w == text.as_bytes())
     }

@@ -18,6 +18,7 @@ fn enlarge(bed: &Testbed) {
     let token = bed.d("manager", "swarm join-token -q worker").ok();
     for _ in 0..30 {
         let _ = bed.d("worker3", "swarm leave").ok();
+        bed.remove_host_key("worker3");
         let _ = bed.d("worker3", &format!("swarm join --token {token} {}:2377", bed.address("manager"))).ok();
     }
 }

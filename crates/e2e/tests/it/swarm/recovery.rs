@@ -193,6 +193,7 @@ fn backup_restores_swarm_on_new_host() {
     bed.skep("worker2", &["swarm", "restore", &path]).fails("This node is already part of a swarm.");
 
     // Only the file and one host remain.
+    let id = bed.node_id("worker2");
     for host in ["manager", "worker1"] {
         bed.power_off(host);
     }
@@ -214,11 +215,11 @@ fn backup_restores_swarm_on_new_host() {
 
     assert_eq!(info("worker2", "{{.Swarm.Cluster.ID}}"), cluster);
     assert_eq!(bed.docker("worker2", &["swarm", "join-token", "-q", "worker"]).ok(), token);
-    let id = bed.node_id("worker2");
+    assert_eq!(bed.node_id("worker2"), id, "the host is the node that it was");
     bed.await_node("worker2", &id, "Ready Active Leader");
     await_all_on(&bed, "worker2", 2);
     let states = bed.docker("worker2", &["node", "ls", "--format", "{{.Status}}"]).ok();
-    assert_eq!(states.lines().filter(|s| *s == "Down").count(), 3, "{states}");
+    assert_eq!(states.lines().filter(|s| *s == "Down").count(), 2, "{states}");
 
     // Another host joins with a token from before the backup.
     bed.power_on("manager");

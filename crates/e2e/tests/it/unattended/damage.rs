@@ -137,7 +137,12 @@ fn files_can_be_chosen_on_a_host_that_has_joined_again() {
         "skep service create -q --name db --init -l skep.volume.wait=forever --constraint node.role==worker --mount src=v,dst=/v busybox sleep 900",
     );
     let token = sh("skep service exec db touch /v/rows && skep swarm join-token -q worker");
-    let _ = bed.sh("worker1", &format!("skep swarm leave && skep swarm join --token {token} {}", bed.address("manager"))).ok();
+    // The managers know neither that the host has left, nor that it is the same one.
+    bed.cut("worker1");
+    let _ = bed.sh("worker1", "skep swarm leave").ok();
+    bed.remove_host_key("worker1");
+    bed.heal("worker1");
+    let _ = bed.sh("worker1", &format!("skep swarm join --token {token} {}", bed.address("manager"))).ok();
     bed.await_text("manager", "skep volume use v worker1 && echo accepted", "accepted");
     bed.await_text("manager", "skep service exec db ls /v", "rows");
 }

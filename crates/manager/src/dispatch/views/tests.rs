@@ -29,6 +29,7 @@ fn node(n: u32, key: u8) -> Op {
     node.addr = Some(addr(100 + u32::from(key), n));
     node.ingress_addr = Some(addr(1, 1_000 + n));
     node.description.wireguard = Some(PublicKey([key; 32]));
+    node.description.form = skep_types::underlay::UNDERLAY_FORMAT;
     Op::PutNode(Box::new(node))
 }
 
@@ -203,7 +204,7 @@ fn edits_need_the_same_format_and_the_same_base() {
     assert_eq!(edits.apply(&versions[0], digest), None);
     assert_eq!(
         (EDITS_FORMAT, digest),
-        (2, 10_017_316_774_384_539_106),
+        (3, 17_451_437_811_317_289_365),
         "another digest needs another format, or mixed swarms reconnect at each change"
     );
 }

@@ -107,8 +107,13 @@ impl LocalManager {
     pub(crate) async fn join(listen: Ipv4Addr, Invitation { token, addr }: &Invitation) -> Result<Self> {
         let root = fetch_root(addr, &JoinToken::parse(token)?).await?.pem;
         let (key, csr) = skep_pki::key_pair()?;
-        let request =
-            CertificateRequest { csr, token: token.clone(), availability: Availability::Drain, expired: String::new() };
+        let request = CertificateRequest {
+            csr,
+            token: token.clone(),
+            availability: Availability::Drain,
+            expired: String::new(),
+            returning: None,
+        };
         let issued = request_certificate(addr, &root, request).await??;
         let identity = Identity { node: issued.node, role: issued.role, cluster: issued.cluster };
         let joined = Self::start(FOLLOWER, listen, identity, Credentials { root, chain: issued.chain, key }).await?;

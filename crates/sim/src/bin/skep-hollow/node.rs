@@ -88,6 +88,7 @@ pub(crate) async fn start(
     let managers = lock(&network.managers).iter().map(|(addr, (node, _))| (*node, addr.clone())).collect();
     let session = (number as usize).checked_rem(network.threads.len()).map(|index| network.threads[index].clone());
     let config = AgentConfig {
+        host: Default::default(),
         node: identity.node,
         memory: Arc::new(NoDisk),
         uplink: Arc::new(CountedUplink { network, identity, addr, tls: tls.map(TlsUplink) }),

@@ -260,6 +260,7 @@ async fn join(manager: Arc<Manager>, network: Arc<Network>, number: u32, has_tls
     let cluster = manager.store().cluster().cloned().ok_or("the swarm was not created")?;
     let (key, csr) = skep_pki::key_pair()?;
     let request = CertificateRequest {
+        returning: None,
         csr,
         token: cluster.worker_token.clone(),
         availability: Availability::Active,

@@ -45,6 +45,12 @@ fn hint(command: &str, comment: &str) {
     }
 }
 
+/// Returns the option for a host that does not have its public address.
+fn advertise(place: &PlaygroundConfig, host: &skep_playground::host::PlaygroundHost) -> String {
+    let is_translated = place.network.has_router(host) && !place.network.is_at_home(host);
+    if is_translated { format!(" --advertise-addr {}", host.address) } else { String::new() }
+}
+
 /// Prints commands to try. `has_context` is true if the user has a context for the playground.
 pub(super) async fn print(playground: &Playground, has_context: bool) -> Result<(), PlaygroundError> {
     let (place, hosts) = (&playground.place, &playground.hosts);
@@ -63,15 +69,19 @@ pub(super) async fn print(playground: &Playground, has_context: bool) -> Result<
     if swarm {
         hint(&format!("{docker} node ls"), "");
     } else {
-        hint(&format!("{docker} swarm init"), "prints a join command with a token for the other hosts:");
+        hint(
+            &format!("{docker} swarm init{}", advertise(place, first)),
+            "prints a join command with a token for the other hosts:",
+        );
         for host in hosts.iter().skip(1) {
-            let join = format!("{docker} swarm join --token TOKEN {}:2377", first.address);
+            let join = format!("{docker} swarm join{} --token TOKEN {}:2377", advertise(place, host), first.address);
             hint(&format!("{skep} playground exec {} {join}", host.name), "");
         }
     }
     if client.call("GET", "/services/web", None).await.is_ok() {
         hint(&format!("{docker} service ps web"), "");
-        hint(&format!("curl http://{}:{WEB_PORT}", last.address), "every host answers, and reports your address");
+        let visited = if place.network.is_at_home(last) { first } else { last };
+        hint(&format!("curl http://{}:{WEB_PORT}", visited.address), "every host answers, and reports your address");
         hint(&format!("{docker} service scale web=6"), "");
     }
     if swarm && hosts.len() > 1 {

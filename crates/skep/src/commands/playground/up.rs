@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use clap::Args;
 use skep_cli::output::{say, warn};
+use skep_playground::network::NetworkKind;
 use skep_playground::state::PlaygroundState;
 use skep_playground::swarm::{MAX_HOSTS, Playground, down, host_names};
 use skep_playground::{PlaygroundConfig, PlaygroundError};
@@ -25,6 +26,9 @@ pub(crate) struct UpOptions {
     /// Number of managers (default: 1)
     #[arg(long)]
     managers: Option<u8>,
+    /// Network between the hosts: private, public, cloud (one-to-one NAT), providers, home (routers) or small-mtu (default: private)
+    #[arg(long)]
+    network: Option<NetworkKind>,
     /// Do not deploy the web service
     #[arg(long)]
     no_service: bool,
@@ -56,6 +60,9 @@ impl UpOptions {
                 "invalid number of managers {managers}: must be between 1 and {hosts}{hint}"
             )));
         }
+        if managers > 1 && self.network == Some(NetworkKind::Home) {
+            return Err(PlaygroundError::Invalid("hosts behind routers cannot be managers: leave out --managers".to_owned()));
+        }
         Ok((hosts, managers))
     }
 
@@ -72,6 +79,9 @@ impl UpOptions {
                 found.push(format!("the number of managers is {managers}, not {requested}"));
             }
             _ => {}
+        }
+        if self.network.is_some_and(|requested| requested != state.network) {
+            found.push("it has another kind of network".to_owned());
         }
         if self.no_swarm && state.managers != Some(0) {
             found.push("its hosts are in a swarm".to_owned());
@@ -105,7 +115,7 @@ pub(super) async fn run(options: UpOptions, place: PlaygroundConfig) -> Result<(
     check_data(&place.data)?;
     down(&place)?;
     // A playground of an earlier release was in other directories.
-    create(PlaygroundConfig::standard(place.binary), &options, numbers).await
+    create(PlaygroundConfig::standard(place.binary).on(options.network.unwrap_or_default()), &options, numbers).await
 }
 
 /// Type of overlay file systems in `statfs`.

@@ -1,0 +1,61 @@
+//! Changes the floating address and the address hook.
+
+use std::net::Ipv4Addr;
+
+use skep_plan::underlay::is_on_link;
+use skep_state::Store;
+use skep_types::Secret;
+use skep_types::control::{Code, ControlError};
+use skep_types::object::Cluster;
+use skep_types::underlay::{UNDERLAY_FORMAT, WayIn};
+
+use crate::error::{invalid, rpc};
+
+/// Returns the new settings. `None` keeps a value, and an empty text removes it.
+pub(super) fn change(
+    store: &Store,
+    cluster: &Cluster,
+    floating: Option<&str>,
+    hook: Option<&Secret>,
+) -> Result<WayIn, ControlError> {
+    let adds = floating.is_some_and(|text| !text.is_empty()) || hook.is_some_and(|url| !url.is_empty());
+    // An older leader would lose the settings.
+    if let Some(old) = store.managers().find(|node| adds && node.description.form < UNDERLAY_FORMAT) {
+        let text = format!("the manager {} has a release without this setting: upgrade it first", store.node_name(old.id));
+        return Err(rpc(Code::FailedPrecondition, text));
+    }
+    let mut way_in = WayIn::clone(&cluster.way_in);
+    if let Some(text) = floating.map(str::trim) {
+        way_in.floating = if text.is_empty() { None } else { Some(read_floating(store, text)?) };
+    }
+    if let Some(hook) = hook {
+        if !hook.is_empty() {
+            // The address can contain a password.
+            skep_types::alert::check_url(hook).map_err(|why| invalid(why.replace("for alerts", "of the hook")))?;
+        }
+        way_in = WayIn { hook: hook.clone(), published: Vec::new(), error: String::new(), ..way_in };
+    }
+    Ok(way_in)
+}
+
+fn read_floating(store: &Store, text: &str) -> Result<Ipv4Addr, ControlError> {
+    let refuse = |why: &str| invalid(format!("invalid floating address {text:?}: {why}"));
+    let addr: Ipv4Addr = text.parse().map_err(|_| refuse("use one IPv4 address without a prefix, such as 192.168.1.50"))?;
+    for node in store.nodes() {
+        if node.addr == Some(addr) || node.underlay.seen_at == Some(addr) {
+            return Err(refuse(&format!("{} has it. Use an address that no machine has", store.node_name(node.id))));
+        }
+        for own in &node.description.network.addresses {
+            if own.addr == addr {
+                return Err(refuse(&format!("{} has it. Use an address that no machine has", store.node_name(node.id))));
+            }
+            if own.prefix < 31 && [own.network().addr, own.broadcast()].contains(&addr) {
+                return Err(refuse(&format!("no machine can have it in {}", own.network())));
+            }
+        }
+    }
+    if !store.nodes().any(|node| is_on_link(node, addr)) {
+        return Err(refuse("it is in no node's subnet. For the floating addresses of cloud providers, use --address-hook"));
+    }
+    Ok(addr)
+}

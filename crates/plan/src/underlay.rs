@@ -1,0 +1,177 @@
+//! Decides about the network between the hosts, from the reports of the nodes: who is cut off or behind a router, the stage of the
+//! tunnel, and the holder of the floating address.
+
+mod messages;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use skep_options::encryption::Encryption;
+use skep_state::{ObjectKey, Op, Store, Transaction};
+use skep_types::object::{Cluster, Node, NodeState};
+use skep_types::spec::Role;
+use skep_types::underlay::{Nat, NodeUnderlay, SwarmTunnel, TunnelStage, UNDERLAY_FORMAT, is_public, tunnel_subnet};
+use skep_types::{NodeId, Time};
+
+pub use self::messages::problem;
+use crate::constraint::fits_all;
+
+/// Max nodes in one transaction, which then has 7 KiB for each.
+const MAX_NODES: usize = 200;
+/// Time for which a node shows that its clone was refused. The clone stops, so nothing else ends the message.
+const CLONE_SHOWN: Duration = Duration::from_secs(3600);
+
+/// Returns the next changes. If many nodes change, the following call returns more of them.
+#[must_use]
+pub fn decide(store: &Store, now: Time) -> Transaction {
+    let mut transaction = Transaction { time: now, ..Transaction::default() };
+    let Some(cluster) = store.cluster() else { return transaction };
+    let mut addresses = Addresses::new(store, cluster);
+    for node in store.nodes() {
+        let underlay = NodeUnderlay {
+            tunnel: node.underlay.tunnel.or_else(|| addresses.as_mut()?.next_for(node)),
+            is_behind_router: is_behind_router(store, node, cluster.tunnel.stage),
+            is_cut_off: is_cut_off(store, node),
+            ..node.underlay
+        };
+        let forgets_clone = node.message.starts_with(Node::CLONED) && now.since(node.meta.updated_at) > CLONE_SHOWN;
+        if (underlay != node.underlay || forgets_clone) && transaction.ops.len() < MAX_NODES {
+            let message = if forgets_clone { String::new() } else { node.message.clone() };
+            transaction.reads.push((ObjectKey::Node(node.id), node.meta.version));
+            transaction.ops.push(Op::PutNode(Box::new(Node { underlay, message, ..Node::clone(node) })));
+        }
+    }
+    let tunnel = tunnel(store, cluster);
+    let holder = holder(store, cluster);
+    if tunnel != cluster.tunnel || holder != cluster.way_in.holder {
+        let mut next = Cluster { tunnel, ..Cluster::clone(cluster) };
+        next.way_in.holder = holder;
+        transaction.reads.push((ObjectKey::Cluster, cluster.meta.version));
+        transaction.ops.push(Op::PutCluster(Box::new(next)));
+    }
+    transaction
+}
+
+/// The free addresses inside the tunnel.
+struct Addresses(Box<dyn Iterator<Item = Ipv4Addr>>);
+
+impl Addresses {
+    /// Returns `None` if no node needs one.
+    fn new(store: &Store, cluster: &Cluster) -> Option<Self> {
+        if cluster.tunnel.stage == TunnelStage::Off || store.nodes().all(|node| node.underlay.tunnel.is_some()) {
+            return None;
+        }
+        let used: BTreeSet<Ipv4Addr> = store.nodes().filter_map(|node| node.underlay.tunnel).collect();
+        let subnet = tunnel_subnet(cluster.data_path_port);
+        let all = (1..!subnet.mask()).filter_map(move |number| subnet.nth(number));
+        Some(Self(Box::new(all.filter(move |addr| !used.contains(addr)))))
+    }
+
+    fn next_for(&mut self, node: &Node) -> Option<Ipv4Addr> {
+        if can_use_tunnel(node) { self.0.next() } else { None }
+    }
+}
+
+fn can_use_tunnel(node: &Node) -> bool {
+    node.description.form >= UNDERLAY_FORMAT
+}
+
+/// True for a worker that only makes outgoing connections. A session from a foreign address is no proof, because it may come through a
+/// proxy while the packets of containers take a private network. A wrong guess does no harm inside the tunnel, or while
+/// the tunnel is prepared for a node without tasks.
+fn is_behind_router(store: &Store, node: &Node, stage: TunnelStage) -> bool {
+    let is_new = || stage == TunnelStage::Prepared && store.running_on(node.id) == 0 && !node.addr.is_some_and(is_public);
+    let reach = &node.description.reach;
+    let reaches_none = !reach.silent.is_empty() && reach.silent.len() >= reach.peers;
+    node.underlay.seen_at.is_some()
+        && node.spec.role == Role::Worker
+        && (node.underlay.is_behind_router || stage >= TunnelStage::Used || reaches_none || is_new())
+}
+
+/// True if a node misses most of its peers, and these confirm it. Peers that miss most of their own have no say, so neither a broken
+/// prober nor a firewall on all hosts moves a task.
+fn is_cut_off(store: &Store, node: &Node) -> bool {
+    let reach = &node.description.reach;
+    let confirms = |peer: &&NodeId| {
+        store.node(**peer).is_some_and(|peer| {
+            let theirs = &peer.description.reach;
+            peer.state == NodeState::Ready && theirs.silent.contains(&node.id) && !theirs.misses_most()
+        })
+    };
+    node.state == NodeState::Ready && reach.silent.iter().filter(confirms).count() * 2 > reach.peers
+}
+
+/// Returns the nodes that may exchange packets: those that are up, and those whose tasks continue without their daemon.
+fn active(store: &Store) -> impl Iterator<Item = &Node> {
+    let all = store.nodes().map(|node| &**node).filter(|node| node.addr.is_some());
+    all.filter(|node| node.state != NodeState::Down || store.running_on(node.id) > 0)
+}
+
+fn is_needed(store: &Store, cluster: &Cluster) -> bool {
+    let crosses = |node: &Node| node.addr.is_some_and(is_public) || node.path().nat != Nat::None;
+    match Encryption::read(&cluster.spec.labels).unwrap_or_default() {
+        Encryption::Always => true,
+        Encryption::Never => false,
+        // A single node could not show that the firewalls permit the tunnel.
+        Encryption::Auto => {
+            cluster.tunnel.stage >= TunnelStage::Used || active(store).nth(1).is_some() && active(store).any(crosses)
+        }
+    }
+}
+
+fn tunnel(store: &Store, cluster: &Cluster) -> SwarmTunnel {
+    use TunnelStage::{Off, Prepared, Required, Used};
+    let is_needed = is_needed(store, cluster);
+    let stage = cluster.tunnel.stage;
+    let is_applied = || active(store).all(|node| !can_use_tunnel(node) || node.description.reach.stage == stage);
+    // A node that is down would be cut off when it returns.
+    let is_supported = || store.nodes().all(|node| can_use_tunnel(node) || node.addr.is_none() || node.has_left());
+    let is_prepared = |node: &Node| node.underlay.tunnel.is_some() && node.description.reach.is_prepared;
+    let next = match (stage, is_needed) {
+        (Off, true) if is_supported() => Prepared,
+        (Prepared, true) if is_supported() && is_applied() && active(store).all(is_prepared) => Used,
+        (Used, true) if is_applied() => Required,
+        (Required, false) => Used,
+        (Used, false) if is_applied() => Prepared,
+        (Prepared, false) if is_applied() => Off,
+        _ => stage,
+    };
+    SwarmTunnel { is_needed, stage: next, relay: relay(store, cluster.tunnel.relay) }
+}
+
+/// Chooses a manager, because no manager is behind a router. It stays as long as it works.
+fn relay(store: &Store, present: Option<NodeId>) -> Option<NodeId> {
+    store.nodes().filter(|node| node.underlay.is_behind_router).nth(1)?;
+    let works = |node: &Node| node.manager.is_some() && node.state != NodeState::Down && !node.underlay.is_cut_off;
+    let usable = store.managers().filter(|node| works(node));
+    usable.min_by_key(|node| (Some(node.id) != present, node.id)).map(|node| node.id).or(present)
+}
+
+/// Returns the nodes to which visitors should be sent.
+pub fn ready_entries<'a>(store: &'a Store, cluster: &'a Cluster) -> impl Iterator<Item = &'a Node> {
+    store.nodes().map(|node| &**node).filter(|node| {
+        node.state == NodeState::Ready
+            && node.wants_visitors()
+            && node.description.entry_error.is_empty()
+            && fits_all(&cluster.entry_nodes, node)
+    })
+}
+
+/// True if a node is on the link of an address.
+#[must_use]
+pub fn is_on_link(node: &Node, addr: Ipv4Addr) -> bool {
+    node.description.network.addresses.iter().any(|own| own.contains(addr))
+}
+
+/// Chooses the node for the floating address. It stays there as long as possible, because a move ends its connections.
+fn holder(store: &Store, cluster: &Cluster) -> Option<NodeId> {
+    let addr = cluster.way_in.floating?;
+    let present = cluster.way_in.holder;
+    let best = ready_entries(store, cluster).filter(|node| is_on_link(node, addr));
+    // A drained node is better than none.
+    let last = || present.filter(|id| store.node(*id).is_some_and(|node| !node.has_left()));
+    best.min_by_key(|node| (Some(node.id) != present, node.id)).map(|node| node.id).or_else(last)
+}

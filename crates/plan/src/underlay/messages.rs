@@ -1,0 +1,74 @@
+//! Describes why a node that is ready does not exchange packets with the others as it should.
+
+use skep_options::encryption::Encryption;
+use skep_state::Store;
+use skep_types::NodeId;
+use skep_types::object::{Cluster, Node, NodeState};
+use skep_types::underlay::{Nat, TunnelStage};
+
+use super::can_use_tunnel;
+
+/// Max peers that a message names.
+const MAX_NAMED: usize = 3;
+const DOCTOR: &str = "`skep network doctor` names the firewall and the commands";
+
+/// Lists the peers that are ready, and that have no message of their own. `None` if there are none.
+fn named(store: &Store, peers: &[NodeId]) -> Option<String> {
+    let all = peers.iter().filter_map(|id| store.node(*id));
+    let all: Vec<_> = all.filter(|peer| peer.state == NodeState::Ready && !peer.underlay.is_cut_off).collect();
+    let name =
+        |peer: &Node| format!("{} ({})", store.node_name(peer.id), peer.addr.map(|addr| addr.to_string()).unwrap_or_default());
+    let names: Vec<String> = all.iter().take(MAX_NAMED).map(|peer| name(peer)).collect();
+    let more = if all.len() > MAX_NAMED { " and others" } else { "" };
+    (!names.is_empty()).then(|| names.join(", ") + more)
+}
+
+fn remedy(cluster: &Cluster, node: &Node) -> String {
+    let port = cluster.data_path_port;
+    let tunnel_port = port.saturating_add(1);
+    match (cluster.tunnel.stage >= TunnelStage::Used, node.underlay.seen_at) {
+        (true, _) => format!("allow UDP port {tunnel_port} between the nodes; {DOCTOR}"),
+        (false, None) => format!("allow UDP port {port} between the nodes; {DOCTOR}"),
+        (false, Some(router)) if Encryption::read(&cluster.spec.labels) == Ok(Encryption::Never) => {
+            format!("it is behind a router ({router}), which needs `skep swarm update --encryption auto`")
+        }
+        (false, Some(router)) => {
+            format!(
+                "it is behind a router ({router}), and waits until all nodes reach each other through UDP port {tunnel_port}"
+            )
+        }
+    }
+}
+
+/// A host cannot notice that its cloud has given it another public address.
+fn new_address(node: &Node) -> Option<String> {
+    let addr = node.addr.filter(|_addr| node.path().nat == Nat::OneToOne && node.description.reach.misses_most())?;
+    let new = node.underlay.seen_at.map_or_else(|| "ADDRESS".to_owned(), |seen| seen.to_string());
+    Some(format!("if its public address is no longer {addr}, run `skep swarm renew --advertise-addr {new}` on it. Otherwise "))
+}
+
+/// Returns the problem of a node that is ready.
+#[must_use]
+pub fn problem(store: &Store, node: &Node) -> Option<String> {
+    let cluster = store.cluster().filter(|_cluster| node.state == NodeState::Ready)?;
+    let reach = &node.description.reach;
+    if !can_use_tunnel(node) {
+        let effect =
+            if cluster.tunnel.stage >= TunnelStage::Used { "reaches no other node" } else { "keeps it off for all nodes" };
+        let text = format!("its release cannot encrypt all traffic between nodes, so it {effect}: upgrade it");
+        return cluster.tunnel.is_needed.then_some(text);
+    }
+    if let Some(peers) = named(store, &reach.silent) {
+        let remedy = new_address(node).unwrap_or_default() + &remedy(cluster, node);
+        return Some(format!("it exchanges no packets of containers with {peers}: {remedy}"));
+    }
+    if node.message.starts_with(Node::CLONED) {
+        return Some(node.message.clone());
+    }
+    let peers = named(store, &reach.closed).filter(|_peers| cluster.tunnel.stage == TunnelStage::Prepared)?;
+    Some(format!(
+        "it does not reach {peers} through the tunnel, so traffic between all nodes is not encrypted: allow UDP port {}; {DOCTOR}. To \
+         accept plain traffic: skep swarm update --encryption never",
+        cluster.data_path_port.saturating_add(1)
+    ))
+}

@@ -1,0 +1,163 @@
+//! Tests of the decisions about the network between the hosts.
+
+use skep_options::encryption::ENCRYPTION;
+use skep_types::Ipv4Net;
+use skep_types::object::{ManagerStatus, OBJECT_FORMAT};
+use skep_types::spec::Availability;
+use skep_types::underlay::Reach;
+
+use super::*;
+
+/// Tables with ready nodes at these addresses, numbered from 1. The first one is the manager.
+struct Swarm(Store);
+
+impl Swarm {
+    fn at(addresses: &[[u8; 4]]) -> Self {
+        let mut swarm = Self(Store::default());
+        swarm.write(Op::PutCluster(Box::new(crate::tests::cluster())));
+        for (id, addr) in (1..).zip(addresses) {
+            let role = if id == 1 { Role::Manager } else { Role::Worker };
+            let mut node = Node::new(NodeId(id), role, Availability::Active);
+            node.state = NodeState::Ready;
+            node.addr = Some((*addr).into());
+            node.manager = (id == 1).then(|| ManagerStatus { raft_id: 1, addr: String::new() });
+            node.description.hostname = format!("n{id}");
+            node.description.form = OBJECT_FORMAT;
+            node.description.network.addresses = vec![Ipv4Net::new((*addr).into(), 24)];
+            swarm.write(Op::PutNode(Box::new(node)));
+        }
+        swarm
+    }
+
+    fn private(count: u8) -> Self {
+        Self::at(&(1..=count).map(|last| [10, 0, 0, last]).collect::<Vec<_>>())
+    }
+
+    /// Writes an object, and all decisions that follow.
+    fn write(&mut self, op: Op) {
+        let mut next = Transaction::new(Time(1), Vec::new(), vec![op]);
+        while !next.ops.is_empty() {
+            self.0.apply(self.0.applied() + 1, &next).expect("applied");
+            next = decide(&self.0, Time(1));
+        }
+    }
+
+    fn node(&self, id: u128) -> Node {
+        Node::clone(self.0.node(NodeId(id)).expect("a node"))
+    }
+
+    fn cluster(&self) -> Cluster {
+        Cluster::clone(self.0.cluster().expect("a swarm"))
+    }
+
+    fn edit(&mut self, id: u128, change: impl FnOnce(&mut Node)) {
+        let mut node = self.node(id);
+        change(&mut node);
+        self.write(Op::PutNode(Box::new(node)));
+    }
+
+    fn set(&mut self, encryption: &str) {
+        let mut cluster = self.cluster();
+        cluster.spec.labels.insert(ENCRYPTION.to_owned(), encryption.to_owned());
+        self.write(Op::PutCluster(Box::new(cluster)));
+    }
+
+    fn misses(&mut self, id: u128, silent: &[u128]) {
+        let peers = self.0.nodes().count() - 1;
+        let silent = silent.iter().copied().map(NodeId).collect();
+        self.edit(id, |node| node.description.reach = Reach { silent, peers, ..Reach::default() });
+    }
+
+    /// Lets nodes report the present stage. Returns the next one.
+    fn follow(&mut self, ids: &[u128]) -> TunnelStage {
+        let stage = self.cluster().tunnel.stage;
+        for id in ids {
+            self.edit(*id, |node| node.description.reach = Reach { stage, is_prepared: true, ..Reach::default() });
+        }
+        self.cluster().tunnel.stage
+    }
+
+    fn cut_off(&self) -> Vec<u128> {
+        self.0.nodes().filter(|node| node.underlay.is_cut_off).map(|node| node.id.0).collect()
+    }
+
+    fn problem(&self, id: u128) -> String {
+        problem(&self.0, &self.node(id)).unwrap_or_default()
+    }
+}
+
+#[test]
+fn public_addresses_get_the_tunnel_stage_by_stage_and_keep_it() {
+    use TunnelStage::*;
+    assert_eq!(Swarm::private(3).cluster().tunnel.stage, Off);
+    assert_eq!(Swarm::at(&[[203, 0, 113, 1]]).cluster().tunnel.stage, Off);
+    let mut swarm = Swarm::at(&[[10, 0, 0, 1], [10, 0, 0, 2], [203, 0, 113, 3]]);
+    assert_eq!(BTreeSet::from_iter([1, 2, 3].map(|id| swarm.node(id).underlay.tunnel.expect("an address"))).len(), 3);
+    assert_eq!(
+        [swarm.follow(&[1, 2]), swarm.follow(&[3]), swarm.follow(&[1, 3]), swarm.follow(&[2])],
+        [Prepared, Used, Used, Required]
+    );
+    swarm.write(Op::DeleteNode(NodeId(3)));
+    assert_eq!(swarm.follow(&[1, 2]), Required);
+    swarm.set("never");
+    assert_eq!([swarm.follow(&[1]), swarm.follow(&[2]), swarm.follow(&[1, 2])], [Used, Prepared, Off]);
+}
+
+#[test]
+fn closed_port_and_earlier_release_delay_the_tunnel_with_a_reason() {
+    let mut swarm = Swarm::private(2);
+    swarm.edit(2, |node| node.description.form = 15);
+    assert_eq!(swarm.problem(2), "");
+    swarm.set("always");
+    assert!(swarm.follow(&[1]) == TunnelStage::Off && swarm.problem(2).contains("upgrade it"));
+    swarm.edit(2, |node| node.description.form = OBJECT_FORMAT);
+    swarm.edit(2, |node| {
+        node.description.reach = Reach { stage: TunnelStage::Prepared, closed: vec![NodeId(1)], ..Reach::default() }
+    });
+    assert_eq!(swarm.follow(&[1]), TunnelStage::Prepared);
+    assert!(swarm.problem(2).contains("n1 (10.0.0.1) through the tunnel") && swarm.problem(2).contains("UDP port 4790"));
+}
+
+#[test]
+fn node_is_cut_off_only_if_most_peers_that_work_agree() {
+    let mut swarm = Swarm::private(3);
+    swarm.misses(3, &[1, 2]);
+    swarm.misses(1, &[3]);
+    assert!(swarm.cut_off().is_empty() && swarm.problem(1).contains("with n3 (10.0.0.3): allow UDP port 4789"));
+    swarm.misses(2, &[3]);
+    assert_eq!((swarm.cut_off(), swarm.problem(1)), (vec![3], String::new()));
+    assert!(swarm.problem(3).contains("n1 (10.0.0.1), n2 (10.0.0.2)"));
+    swarm.misses(1, &[2, 3]);
+    swarm.misses(2, &[1, 3]);
+    assert!(swarm.cut_off().is_empty(), "all have the same firewall");
+}
+
+#[test]
+fn foreign_source_means_a_router_only_if_no_probe_passes() {
+    let mut swarm = Swarm::private(3);
+    let translate = |node: &mut Node| node.underlay.seen_at = Some([203, 0, 113, 9].into());
+    swarm.edit(2, translate);
+    assert_eq!(swarm.cluster().tunnel, SwarmTunnel::default());
+    swarm.misses(2, &[1, 3]);
+    assert_eq!(swarm.cluster().tunnel, SwarmTunnel { is_needed: true, stage: TunnelStage::Prepared, relay: None });
+    // The next one is not probed in vain first.
+    swarm.edit(3, translate);
+    assert_eq!(swarm.cluster().tunnel.relay, Some(NodeId(1)));
+    assert_eq!(swarm.node(2).dial_addr(), swarm.node(2).underlay.tunnel);
+}
+
+#[test]
+fn floating_address_moves_only_when_its_holder_fails() {
+    let mut swarm = Swarm::at(&[[10, 0, 1, 1], [10, 0, 0, 2], [10, 0, 0, 3]]);
+    let mut cluster = swarm.cluster();
+    cluster.way_in.floating = Some([10, 0, 0, 50].into());
+    swarm.write(Op::PutCluster(Box::new(cluster)));
+    let mut after = |id, change: fn(&mut Node)| {
+        swarm.edit(id, change);
+        swarm.cluster().way_in.holder.map(|node| node.0)
+    };
+    assert_eq!(after(2, |node| node.state = NodeState::Down), Some(3));
+    assert_eq!(after(2, |node| node.state = NodeState::Ready), Some(3));
+    assert_eq!(after(3, |node| node.spec.availability = Availability::Drain), Some(2));
+    assert_eq!(after(2, |node| node.spec.availability = Availability::Drain), Some(2));
+}
