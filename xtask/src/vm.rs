@@ -57,7 +57,7 @@ struct RootContents {
     units: &'static [(&'static str, &'static str)],
 }
 const TESTS: RootContents = RootContents {
-    packages: "systemd,systemd-sysv,kmod,iproute2,nftables,procps",
+    packages: "systemd,systemd-sysv,kmod,iproute2,nftables,procps,tcpdump",
     units: &[(
         "tests.service",
         "[Unit]\nAfter=multi-user.target\n[Service]\nType=oneshot\nExecStart=/root/run\n[Install]\nWantedBy=multi-user.target\n",

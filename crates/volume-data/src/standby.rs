@@ -171,8 +171,15 @@ impl Standbys {
                 tokio::spawn(Arc::clone(self).end(id, is_replaced));
             }
         }
-        let mut reports = Vec::new();
-        for duty in orders.duties.into_iter().filter(|duty| !ended.contains(&duty.standby.id)) {
+        let (over, duties): (Vec<_>, Vec<_>) = orders.duties.into_iter().partition(|duty| ended.contains(&duty.standby.id));
+        // The managers still count on those that have ended when this host left. A later version makes them begin another one.
+        let outdate = |StandbyDuty { standby, .. }| StandbyReport {
+            id: standby.id,
+            version: standby.version.saturating_add(1),
+            ..StandbyReport::default()
+        };
+        let mut reports: Vec<StandbyReport> = over.into_iter().map(outdate).collect();
+        for duty in duties {
             let id = duty.standby.id;
             match self.role(id) {
                 Some(Role::Primary(primary)) => primary.follow(duty),

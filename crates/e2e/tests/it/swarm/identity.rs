@@ -62,6 +62,21 @@ fn copy_from_before_the_last_join_is_another_node() {
     assert_ne!(bed.node_id("worker1"), id);
 }
 
+#[test]
+fn host_that_joins_again_gets_a_new_copy_for_its_standby() {
+    let Some(bed) = database("worker") else { return };
+    join(&bed, "worker2", "worker");
+    let await_state = |state: &str| {
+        bed.await_text("manager", "skep service inspect -f '{{json .Standbys}}' db", &format!(r#""State":"{state}""#));
+    };
+    bed.sh("manager", "skep service update -q --label-add skep.volume.copies=2 --label-add skep.volume.freeze=20s db").ok();
+    await_state("current");
+    bed.sh("worker2", "skep swarm leave").ok();
+    await_state("outdated");
+    join(&bed, "worker2", "worker");
+    await_state("current");
+}
+
 fn check_clone(role: &str) {
     let Some(bed) = database(role) else { return };
     let id = bed.node_id("worker1");
