@@ -3,7 +3,7 @@
 
 pub mod duty;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -12,6 +12,7 @@ use futures_util::future::join_all;
 use skep_host_api::shim::{Response, SOCKET_FILE, ShimRequest};
 use skep_task::lease::LEASE;
 use skep_types::MoveId;
+use skep_types::container::TASK_LABEL;
 use tokio::sync::{RwLock, RwLockReadGuard};
 
 use crate::Engine;
@@ -37,6 +38,8 @@ pub struct Leases {
     all: Mutex<BTreeMap<MoveId, (Vec<String>, Duration)>>,
     /// Each container holds this from its look at `all` until it counts as running.
     starts: RwLock<()>,
+    /// Containers of tasks that had not started when their standby took over.
+    outdated: Mutex<BTreeSet<String>>,
 }
 
 impl Leases {
@@ -94,6 +97,19 @@ impl Engine {
     /// Returns the running containers that use one of these volumes.
     pub fn writers(&self, volumes: &[String]) -> Vec<Arc<Container>> {
         self.containers().into_iter().filter(|container| container.has_started() && container.uses_any(volumes)).collect()
+    }
+
+    /// Lets the next start of the tasks with these volumes fail, because their standby has taken over. Those that wait for a lease would
+    /// otherwise start with the old files as soon as they need none.
+    pub fn refuse_waiting_tasks(&self, volumes: &[String]) {
+        let all = self.containers();
+        let waits = |container: &&Arc<Container>| {
+            container.uses_any(volumes) && !container.has_started() && container.info().config.labels.contains_key(TASK_LABEL)
+        };
+        let waiting: Vec<String> = all.iter().filter(waits).map(|container| container.id.clone()).collect();
+        let mut outdated = crate::lock(&self.leases.outdated);
+        outdated.retain(|id| all.iter().any(|container| container.id == *id));
+        outdated.extend(waiting);
     }
 
     /// Sends the current leases to the containers that use one of these volumes.
@@ -166,6 +182,9 @@ impl Engine {
         let limit = self.runtime.uptime() + START_WAIT;
         loop {
             let guard = self.leases.starts.read().await;
+            if crate::lock(&self.leases.outdated).remove(&container.id) {
+                return Err(conflict("the standby of its volumes has taken over"));
+            }
             let now = self.runtime.uptime();
             match self.leases.of(container) {
                 None => return Ok(Some(guard)),
