@@ -88,6 +88,14 @@ pub(crate) const JOBS: &[Job] = &[
     Job { name: "vm-networks", purpose: "the tests of networks on Debian's kernel", commands: &["cargo xtask vm"] },
     Job { name: "vm-hosts", purpose: "tests of containers with cgroup v2 and systemd", commands: &["cargo xtask vm --hosts"] },
     Job {
+        name: "vm-tunnel",
+        purpose: "encrypted swarms with the kernel's WireGuard",
+        commands: &[
+            "cargo xtask vm --hosts swarm::underlay::switch_to swarm::underlay::workers_behind",
+            "cargo xtask vm --bench",
+        ],
+    },
+    Job {
         name: "vm-install",
         purpose: "installation, migration from Docker, upgrade and removal",
         commands: &["cargo build --profile fast && cargo xtask vm --install --binary target/fast/skep"],
