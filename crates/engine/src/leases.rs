@@ -2,8 +2,9 @@
 //! lease ends, whatever happens to the daemon.
 
 pub mod duty;
+mod replaced;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -13,8 +14,10 @@ use skep_host_api::shim::{Response, SOCKET_FILE, ShimRequest};
 use skep_task::lease::LEASE;
 use skep_types::MoveId;
 use skep_types::container::TASK_LABEL;
+use skep_types::stamp::VolumeClaim;
 use tokio::sync::{RwLock, RwLockReadGuard};
 
+use self::replaced::ReplacedFiles;
 use crate::Engine;
 use crate::container::Container;
 use crate::error::{Result, conflict, internal};
@@ -38,8 +41,8 @@ pub struct Leases {
     all: Mutex<BTreeMap<MoveId, (Vec<String>, Duration)>>,
     /// Each container holds this from its look at `all` until it counts as running.
     starts: RwLock<()>,
-    /// Containers of tasks that had not started when their standby took over.
-    outdated: Mutex<BTreeSet<String>>,
+    /// The volumes whose standby has just taken over.
+    replaced: Mutex<ReplacedFiles>,
 }
 
 impl Leases {
@@ -99,17 +102,19 @@ impl Engine {
         self.containers().into_iter().filter(|container| container.has_started() && container.uses_any(volumes)).collect()
     }
 
-    /// Lets the next start of the tasks with these volumes fail, because their standby has taken over. Those that wait for a lease would
-    /// otherwise start with the old files as soon as they need none.
-    pub fn refuse_waiting_tasks(&self, volumes: &[String]) {
-        let all = self.containers();
-        let waits = |container: &&Arc<Container>| {
-            container.uses_any(volumes) && !container.has_started() && container.info().config.labels.contains_key(TASK_LABEL)
-        };
-        let waiting: Vec<String> = all.iter().filter(waits).map(|container| container.id.clone()).collect();
-        let mut outdated = crate::lock(&self.leases.outdated);
-        outdated.retain(|id| all.iter().any(|container| container.id == *id));
-        outdated.extend(waiting);
+    /// Refuses the tasks that still claim these volumes, because their standby has taken over. They would otherwise start with the old
+    /// files as soon as they need no lease.
+    pub fn note_takeover(&self, volumes: &[String]) {
+        for info in volumes.iter().filter_map(|name| self.volumes.get(name).ok()) {
+            crate::lock(&self.leases.replaced).add(info.name, info.stamp.generation, self.runtime.uptime());
+        }
+    }
+
+    /// Gives the files of a volume the stamp of a claim, before its task starts.
+    pub(crate) fn claim_volume(&self, claim: &VolumeClaim) -> Result<()> {
+        self.volumes.claim(claim)?;
+        crate::lock(&self.leases.replaced).note_claim(claim);
+        Ok(())
     }
 
     /// Sends the current leases to the containers that use one of these volumes.
@@ -182,10 +187,11 @@ impl Engine {
         let limit = self.runtime.uptime() + START_WAIT;
         loop {
             let guard = self.leases.starts.read().await;
-            if crate::lock(&self.leases.outdated).remove(&container.id) {
+            let now = self.runtime.uptime();
+            let replaced = crate::lock(&self.leases.replaced).names(now);
+            if container.uses_any(&replaced) && container.info().config.labels.contains_key(TASK_LABEL) {
                 return Err(conflict("the standby of its volumes has taken over"));
             }
-            let now = self.runtime.uptime();
             match self.leases.of(container) {
                 None => return Ok(Some(guard)),
                 Some(until) if until > now + START_MARGIN => {

@@ -111,7 +111,7 @@ impl TaskEngine for LocalObjects {
     }
 
     fn claim_volume(&self, claim: &VolumeClaim) -> Result<()> {
-        self.0.volumes.claim(claim)
+        self.0.claim_volume(claim)
     }
 
     fn containers(&self) -> Vec<ContainerInfo> {

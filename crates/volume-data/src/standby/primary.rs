@@ -358,7 +358,7 @@ impl Primary {
             state.tasks.iter().for_each(AbortHandle::abort);
         });
         if is_replaced {
-            engine.refuse_waiting_tasks(&self.volumes);
+            engine.note_takeover(&self.volumes);
             engine.leases.wait_for_starts().await;
         }
         // Repeated until it succeeds: a container must neither continue with old files nor stay frozen. Each failure needs a shim that
