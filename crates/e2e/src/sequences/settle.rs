@@ -175,7 +175,9 @@ impl Sequence {
             asked = Instant::now();
             why = self.swarm.query(&format!("why {SERVICE}")).unwrap_or_else(|error| error);
             let commands = advice_for_waiting(&why);
-            let waits = why.contains(": 0 of 1 tasks") && !IN_PROGRESS.iter().any(|text| why.contains(text));
+            // No standby takes over on a node with other files under the same name, so only a user ends that wait.
+            let needs_help = why.contains("volume move --replace") || !IN_PROGRESS.iter().any(|text| why.contains(text));
+            let waits = why.contains(": 0 of 1 tasks") && needs_help;
             let patience = match commands.as_slice() {
                 [] => PATIENCE_WITHOUT_ADVICE,
                 commands if commands.iter().any(|command| followed.contains(command)) => EFFECT_LIMIT,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use skep_state::Store;
 use skep_types::object::{Node, NodeState};
 use skep_types::stamp::{ClaimedFiles, Stamp};
+use skep_types::standby::StandbyStep;
 use skep_types::volume_record::VolumeRecord;
 use skep_types::{NodeId, Time};
 
@@ -20,11 +21,12 @@ fn gone_since(store: &Store, holder: NodeId) -> Option<Time> {
     }
 }
 
-/// True if a standby or a move decides about the next holder.
+/// True if a standby or a move is about to make another node the holder. Until then, the returned files are the newest ones.
 fn is_on_its_way(store: &Store, name: &str) -> bool {
     store.services_near_volume(name).any(|service| {
         let moves = service.volume_move.as_ref().is_some_and(|state| !state.step.is_final());
-        moves || service.standbys.iter().any(|standby| standby.volumes.iter().any(|volume| volume == name))
+        let mut installing = service.standbys.iter().filter(|standby| standby.step == StandbyStep::Installing);
+        moves || installing.any(|standby| standby.volumes.iter().any(|volume| volume == name))
     })
 }
 
