@@ -26,9 +26,9 @@ const UDP: usize = 20;
 const VXLAN: usize = UDP + 8;
 const ETHERNET: usize = VXLAN + 8;
 const INNER: usize = ETHERNET + 14;
-/// Reported offset of the outer UDP header. Linux (6.17, 6.18) adds the length of an Ethernet header, which packets of
-/// a TUN device do not have, and rejects a smaller value. It derives the real offset from the outer IP header.
-const OUTER_TRANSPORT: u16 = UDP as u16 + 14;
+/// The offsets that kernels expect for the outer UDP header. Each rejects the other one: Linux 6.17 and 6.18 add the length of an
+/// Ethernet header, which packets of a TUN device do not have.
+pub(super) const OUTER_OFFSETS: [u16; 2] = [UDP as u16, UDP as u16 + 14];
 /// Max length of a packet, limited by the length field of IPv4.
 const MAX_PACKET: usize = 65_535;
 /// Max number of packets that are joined, the same as in the kernel.
@@ -77,10 +77,9 @@ impl VirtioHeader {
 fn sum(bytes: &[u8]) -> u64 {
     // A one's complement sum is the same in any byte order, so wide words of this host are added and the result is
     // converted at the end.
-    let mut words = bytes.chunks_exact(4);
-    let mut total: u64 = words.by_ref().map(|w| u64::from(u32::from_ne_bytes([w[0], w[1], w[2], w[3]]))).sum();
+    let (words, rest) = bytes.as_chunks::<4>();
+    let mut total: u64 = words.iter().map(|word| u64::from(u32::from_ne_bytes(*word))).sum();
     let mut last = [0; 4];
-    let rest = words.remainder();
     last[..rest.len()].copy_from_slice(rest);
     total += u64::from(u32::from_ne_bytes(last));
     u64::from(u16::from_be(fold(total)))
@@ -275,8 +274,8 @@ impl<P: DerefMut<Target = [u8]>> Joined<P> {
     }
 
     /// Adjusts the headers of the first packet to the whole group. Returns the header for the device and the length of
-    /// the headers that the other packets omit.
-    pub(super) fn seal(&mut self) -> (VirtioHeader, usize) {
+    /// the headers that the other packets omit. `outer_transport` is one of [`OUTER_OFFSETS`].
+    pub(super) fn seal(&mut self, outer_transport: u16) -> (VirtioHeader, usize) {
         let (Some(l), true, total) = (self.layout, self.packets.len() > 1, self.bytes) else {
             return (VirtioHeader::default(), 0);
         };
@@ -296,7 +295,7 @@ impl<P: DerefMut<Target = [u8]>> Joined<P> {
             gso_size: l.len as u16,
             csum_start: l.tcp as u16,
             csum_offset: TCP_CSUM as u16,
-            outer_transport: OUTER_TRANSPORT,
+            outer_transport,
             inner_network: INNER as u16,
         };
         (header, l.payload)
@@ -422,7 +421,7 @@ mod tests {
     fn passed(joined: Vec<Joined<Vec<u8>>>) -> Vec<Vec<u8>> {
         let mut out = Vec::new();
         for mut j in joined {
-            let (header, payload) = j.seal();
+            let (header, payload) = j.seal(OUTER_OFFSETS[0]);
             let mut header = VirtioHeader::parse(&header.bytes());
             if header.gso_type != 0 {
                 // The kernel reads this value from the outer header.

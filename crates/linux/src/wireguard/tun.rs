@@ -6,7 +6,6 @@ use std::io::{self, IoSlice, Read, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use gotatun::packet::{Ip, Packet, PacketBufPool};
 use gotatun::tun::{IpRecv, IpSend, MtuWatcher};
@@ -14,7 +13,7 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::{mpsc, watch};
 
-use super::segments::{self, HEADER, Joined, VirtioHeader};
+use super::segments::{self, HEADER, Joined, OUTER_OFFSETS, VirtioHeader};
 
 const TUNSETIFF: libc::Ioctl = 0x4004_54ca;
 const TUNSETOFFLOAD: libc::Ioctl = 0x4004_54d0;
@@ -78,8 +77,6 @@ struct TunDevice {
     file: Arc<AsyncFd<File>>,
     /// True if packets have a header.
     headers: bool,
-    /// True if the kernel accepts packets of many segments.
-    joins: Arc<AtomicBool>,
     /// Set to true once the device is gone.
     gone: watch::Sender<bool>,
 }
@@ -100,7 +97,7 @@ pub(super) struct TunWriter(mpsc::Sender<Packet<Ip>>);
 pub(super) fn split(file: File, headers: bool, mtu: u16, gone: watch::Sender<bool>) -> io::Result<(TunWriter, TunReader)> {
     // SAFETY: the file owns its descriptor and keeps it until it is dropped together with the `AsyncFd`.
     let file = Arc::new(unsafe { AsyncFd::register(file)? });
-    let device = TunDevice { file, headers, joins: Arc::new(AtomicBool::new(headers)), gone };
+    let device = TunDevice { file, headers, gone };
     let (to, from) = mpsc::channel(WAITING);
     tokio::spawn(device.clone().write_all(from));
     Ok((TunWriter(to), TunReader { device, mtu, buffer: vec![0; HEADER + MAX_PACKET] }))
@@ -117,36 +114,34 @@ impl TunDevice {
 
     /// Writes waiting packets, as many at once as possible, until the device or all senders are gone.
     async fn write_all(self, mut from: mpsc::Receiver<Packet<Ip>>) {
+        // Those that this kernel has not rejected. Without one, packets are written one by one.
+        let mut offsets: &[u16] = if self.headers { &OUTER_OFFSETS } else { &[] };
+        let mut is_accepted = false;
         let mut batch = Vec::with_capacity(BATCH);
         while from.recv_many(&mut batch, BATCH).await > 0 {
             let packets = batch.drain(..).map(Packet::into_bytes);
-            // A packet that the kernel rejects is lost, as any packet may be.
-            if self.joins.load(Ordering::Relaxed) {
-                for joined in segments::join(packets) {
-                    let _ = self.write_joined(joined).await;
-                }
-            } else {
-                for packet in packets {
-                    let _ = self.write_joined(Joined::one(packet)).await;
+            let groups = if offsets.is_empty() { packets.map(Joined::one).collect() } else { segments::join(packets) };
+            for mut joined in groups {
+                // A packet that the kernel rejects is lost, as any packet may be.
+                let written = self.write_joined(&mut joined, offsets.first().copied().unwrap_or_default()).await;
+                if joined.packets.len() > 1 && !is_accepted {
+                    is_accepted = written.is_ok();
+                    if written.is_err_and(|e| e.raw_os_error() == Some(libc::EINVAL)) {
+                        offsets = offsets.get(1..).unwrap_or_default();
+                    }
                 }
             }
         }
     }
 
-    async fn write_joined(&self, mut joined: Joined<Packet>) -> io::Result<()> {
-        let (header, payload) = joined.seal();
+    async fn write_joined(&self, joined: &mut Joined<Packet>, outer_offset: u16) -> io::Result<()> {
+        let (header, payload) = joined.seal(outer_offset);
         let header = header.bytes();
         let header = self.headers.then_some(&header[..]);
         let rest = joined.packets.iter().skip(1).map(|p| &p[payload..]);
         let slices: Vec<IoSlice<'_>> =
             header.into_iter().chain([&joined.packets[0][..]]).chain(rest).map(IoSlice::new).collect();
-        let written = self.write(&slices).await;
-        if joined.packets.len() > 1 && written.as_ref().is_err_and(|e| e.raw_os_error() == Some(libc::EINVAL)) {
-            // This kernel produces packets of many segments, but does not accept them. From now on they are written one
-            // by one.
-            self.joins.store(false, Ordering::Relaxed);
-        }
-        written
+        self.write(&slices).await
     }
 
     async fn write(&self, slices: &[IoSlice<'_>]) -> io::Result<()> {
