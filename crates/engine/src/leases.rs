@@ -102,11 +102,18 @@ impl Engine {
         self.containers().into_iter().filter(|container| container.has_started() && container.uses_any(volumes)).collect()
     }
 
-    /// Refuses the tasks that still claim these volumes, because their standby has taken over. They would otherwise start with the old
-    /// files as soon as they need no lease.
-    pub fn note_takeover(&self, volumes: &[String]) {
-        for info in volumes.iter().filter_map(|name| self.volumes.get(name).ok()) {
-            crate::lock(&self.leases.replaced).add(info.name, info.stamp.generation, self.runtime.uptime());
+    /// Returns the generation of the files in a volume.
+    pub fn generation(&self, volume: &str) -> Option<u64> {
+        self.volumes.get(volume).ok().map(|info| info.stamp.generation)
+    }
+
+    /// Refuses the tasks that still claim this generation of a volume, because its standby has taken over. They would otherwise start with
+    /// the old files as soon as they need no lease.
+    pub fn note_takeover(&self, volume: &str, generation: u64) {
+        let mut replaced = crate::lock(&self.leases.replaced);
+        // A user may have chosen these files again while the node was off.
+        if self.generation(volume) == Some(generation) {
+            replaced.add(volume.to_owned(), generation, self.runtime.uptime());
         }
     }
 

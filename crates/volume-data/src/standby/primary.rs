@@ -55,6 +55,8 @@ pub(super) struct Primary {
     around: Arc<Surroundings>,
     pub(super) id: MoveId,
     volumes: Vec<String>,
+    /// The files that the standby copies.
+    generations: Vec<(String, u64)>,
     state: Mutex<State>,
     /// Held while the state is written to disk.
     writing: Mutex<()>,
@@ -69,6 +71,7 @@ impl Primary {
     pub(super) fn start(around: Arc<Surroundings>, stored: StoredDuty) -> Arc<Self> {
         let id = stored.duty.standby.id;
         let volumes = stored.duty.standby.volumes.clone();
+        let generations = volumes.iter().filter_map(|name| Some((name.clone(), around.engine.generation(name)?))).collect();
         let lease = stored.primary_lease(around.engine.uptime());
         let (errors, tasks) = ([None, None], Vec::new());
         let state = State { stored, lease, is_enforced: false, errors, link: None, tasks, has_ended: false };
@@ -77,7 +80,7 @@ impl Primary {
         let renewed = Notify::new();
         let handover = watch::Sender::new(Handover::Unrequested);
         let is_finished = watch::Sender::new(false);
-        let primary = Arc::new(Self { around, id, volumes, state, writing, renewed, handover, is_finished });
+        let primary = Arc::new(Self { around, id, volumes, generations, state, writing, renewed, handover, is_finished });
         let tasks = [tokio::spawn(Arc::clone(&primary).enforce()), tokio::spawn(Arc::clone(&primary).send_copies())];
         primary.change(|state| state.tasks = tasks.map(|task| task.abort_handle()).into());
         primary
@@ -358,7 +361,7 @@ impl Primary {
             state.tasks.iter().for_each(AbortHandle::abort);
         });
         if is_replaced {
-            engine.note_takeover(&self.volumes);
+            self.generations.iter().for_each(|(volume, generation)| engine.note_takeover(volume, *generation));
             engine.leases.wait_for_starts().await;
         }
         // Repeated until it succeeds: a container must neither continue with old files nor stay frozen. Each failure needs a shim that
