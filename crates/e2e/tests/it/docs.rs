@@ -10,6 +10,7 @@ pub(crate) mod ssh;
 
 use page::{Step, steps};
 use servers::Testbed;
+use skep_playground::network::NetworkKind;
 
 /// Ends the test if hosts cannot be created here.
 macro_rules! needs {
@@ -81,10 +82,9 @@ fn services_and_stacks() {
     bed.follow(&read("docs/services.md"));
 }
 
-#[test]
-fn tutorial() {
+fn follow_tutorial(network: NetworkKind) {
     needs!();
-    let mut bed = Testbed::new("docs/tutorial.md", 3);
+    let mut bed = Testbed::on(network, "docs/tutorial.md", 3);
     if mirror::start(&mut bed, &["nginx:1.27", "redis:7"])
         .and_then(|()| ssh::start(&mut bed, "node1", &["node2", "node3"]))
         .is_none()
@@ -93,8 +93,45 @@ fn tutorial() {
     }
     install(&mut bed, "node1");
     // Tests never contact Let's Encrypt. Those of certificates have an authority of their own.
-    let steps = read("docs/tutorial.md").into_iter().filter(|step| !step.command.contains("entry set"));
-    bed.follow(&steps.collect::<Vec<_>>());
+    let mut steps: Vec<Step> =
+        read("docs/tutorial.md").into_iter().filter(|step| !step.command.contains("entry set")).collect();
+    if network == NetworkKind::Home {
+        // Hosts behind routers are workers, so the swarm needs its first host.
+        let position = |text: &str| steps.iter().position(|step| step.command.contains(text)).expect("a step of the tutorial");
+        let (addition, loss) = (position("host add"), position("systemctl stop"));
+        "skep host add root@192.0.2.12:2222 root@192.0.2.13:2222".clone_into(&mut steps[addition].command);
+        steps.truncate(loss);
+    }
+    bed.follow(&steps);
+}
+
+#[test]
+fn tutorial() {
+    follow_tutorial(NetworkKind::Public);
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn tutorial_in_a_cloud() {
+        follow_tutorial(NetworkKind::Cloud);
+    }
+
+    #[test]
+    fn tutorial_at_two_providers() {
+        follow_tutorial(NetworkKind::Providers);
+    }
+
+    #[test]
+    fn tutorial_with_a_small_mtu() {
+        follow_tutorial(NetworkKind::SmallMtu);
+    }
+
+    #[test]
+    fn tutorial_with_workers_at_home() {
+        follow_tutorial(NetworkKind::Home);
+    }
 }
 
 #[test]

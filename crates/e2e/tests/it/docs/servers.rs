@@ -12,6 +12,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 
 use skep_e2e::testbed::{self, LONG};
+use skep_playground::network::NetworkKind;
 
 use super::page::{Step, missing};
 
@@ -84,6 +85,11 @@ fn start(command: &mut Command) -> (Child, ChildStdin, Receiver<String>) {
 impl Testbed {
     /// Creates hosts `node1`, `node2` and so on with the addresses 192.0.2.11, 192.0.2.12 and so on.
     pub(crate) fn new(page: &'static str, hosts: u8) -> Self {
+        Self::on(NetworkKind::Public, page, hosts)
+    }
+
+    /// The same, on a network where routers may have these addresses.
+    pub(crate) fn on(network: NetworkKind, page: &'static str, hosts: u8) -> Self {
         // `cargo test` runs several tests in one process.
         let name = format!("skep-docs-{}-{}", std::process::id(), WORLDS.fetch_add(1, Ordering::Relaxed));
         let dir = skep_e2e::data_dir().join(&name);
@@ -107,7 +113,7 @@ impl Testbed {
             "--propagation",
             "private",
         ]);
-        unshare.arg("bash").arg(dir.join("world.sh")).arg(&name).arg(hosts.to_string());
+        unshare.arg("bash").arg(dir.join("world.sh")).arg(&name).arg(hosts.to_string()).env("NETWORK", format!("{network:?}"));
         let (holder, _input, output) = start(&mut unshare);
         let ready = output.recv_timeout(LIMIT);
         assert_eq!(ready.as_deref(), Ok("ready"), "the hosts for {page} were not created");
