@@ -72,6 +72,17 @@ pub fn netns_path(config: &PlaygroundConfig, host: &str) -> PathBuf {
     Path::new(NETNS_DIR).join(format!("{}{host}", config.prefix))
 }
 
+/// Checks that a host has its network, which it loses with its power.
+pub(crate) fn check_on(config: &PlaygroundConfig, host: &PlaygroundHost) -> Result<(), PlaygroundError> {
+    let name = &host.name;
+    let cause = format!("it is off. To start it, use: skep playground start {name}");
+    if netns_path(config, name).exists() {
+        Ok(())
+    } else {
+        Err(PlaygroundError::host(format!("change the network of {name}"), cause))
+    }
+}
+
 /// Turns the directory of namespaces into a mount point, as iproute2 does before it pins its first namespace there. If
 /// iproute2 did so later, its mount would hide the hosts' namespaces, and they could no longer be removed by path.
 fn share_netns_dir() -> std::io::Result<()> {
@@ -222,6 +233,7 @@ impl Lan {
     /// # Errors
     /// The kernel rejects an operation.
     pub fn cut(&self, config: &PlaygroundConfig, host: &PlaygroundHost) -> Result<(), PlaygroundError> {
+        check_on(config, host)?;
         let chain = |point, load| Chain {
             // Runs before all other chains.
             hook: Some(Hook { kind: ChainKind::Filter, point, priority: -450, device: None }),
@@ -299,6 +311,7 @@ impl Lan {
     /// # Errors
     /// The kernel rejects an operation.
     pub fn heal(&self, config: &PlaygroundConfig, host: &PlaygroundHost) -> Result<(), PlaygroundError> {
+        check_on(config, host)?;
         self.apply(&ns(config, &host.name), &FAMILIES.map(|family| NetworkStep::DelTable(family, CUT.to_owned())))
     }
 }

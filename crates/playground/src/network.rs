@@ -13,7 +13,7 @@ use skep_netplan::{Mac, NetworkStep, Ns};
 use skep_types::Ipv4Net;
 
 use crate::host::PlaygroundHost;
-use crate::lan::{FORWARDING, INTERFACE, Lan, MAIN, address_steps, link, ns};
+use crate::lan::{FORWARDING, INTERFACE, Lan, MAIN, address_steps, check_on, link, ns};
 use crate::{PlaygroundConfig, PlaygroundError};
 
 /// The first bytes of public addresses (RFC 5737).
@@ -127,6 +127,7 @@ impl Lan {
     /// # Errors
     /// The host is off, or the kernel rejects an operation.
     pub fn readdress(&self, config: &PlaygroundConfig, host: &PlaygroundHost) -> Result<Ipv4Addr, PlaygroundError> {
+        check_on(config, host)?;
         let edge = config.edge(host);
         let found =
             self.net.found(&edge).map_err(|e| PlaygroundError::host(format!("read the addresses of {}", host.name), e))?;
