@@ -86,6 +86,8 @@ pub(crate) struct AgentState {
     /// Runtime for everything except the session.
     pub(crate) runtime: Handle,
     managers: Mutex<Vec<(NodeId, String)>>,
+    /// The manager that an operator has named last.
+    introduced: Mutex<Option<String>>,
     /// Latest list from the managers, to be written to disk.
     managers_to_save: watch::Sender<Vec<(NodeId, String)>>,
     /// Latest advice from a manager.
@@ -118,7 +120,10 @@ impl AgentState {
 
     /// Returns the managers in the order in which this node contacts them.
     pub(crate) fn preferred_managers(&self) -> Vec<(NodeId, String)> {
-        choice::order(self.config.node, self.managers(), &self.advice.borrow().observers)
+        let mut all = choice::order(self.config.node, self.managers(), &self.advice.borrow().observers);
+        let introduced = lock(&self.introduced).clone().filter(|addr| all.iter().all(|(_, known)| known != addr));
+        all.extend(introduced.map(|addr| (NodeId::default(), addr)));
+        all
     }
 
     /// Returns the last known pace of the swarm.
@@ -212,6 +217,7 @@ impl Agent {
             runtime: Handle::current(),
             attachments,
             managers: Mutex::new(distinct(managers)),
+            introduced: Mutex::default(),
             managers_to_save,
             advice: watch::channel(Arc::new(advice)).0,
             files: files.clone(),
@@ -254,9 +260,16 @@ impl Agent {
         self.inner.managers()
     }
 
-    /// Adds a manager as `ip:port`, until the managers send their list.
+    /// Adds a manager as `ip:port`. It stays the last one to try, because its own list may still have its former address.
     pub fn add_manager(&self, addr: String) {
+        *lock(&self.inner.introduced) = Some(addr.clone());
         self.inner.add_manager(addr);
+    }
+
+    /// True if another node that this one knows advertises the address.
+    #[must_use]
+    pub fn has_peer_at(&self, addr: std::net::Ipv4Addr) -> bool {
+        self.plane.applied_plane().borrow().plane.peers.iter().any(|peer| peer.addr == addr)
     }
 
     /// Reports a problem with the host's address to the managers. An empty text ends it.

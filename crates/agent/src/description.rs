@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use skep_types::object::{DaemonStop, NodeDescription};
 use skep_types::sync::lock;
-use skep_types::underlay::{HostNetwork, Reach};
+use skep_types::underlay::{FloatingReport, HostNetwork, Reach};
 use tokio::sync::watch;
 
 use crate::lag::Lag;
@@ -20,7 +20,7 @@ const INTERVAL: Duration = Duration::from_secs(20);
 pub(crate) struct OwnFindings {
     pub(crate) reach: Reach,
     pub(crate) address_error: String,
-    pub(crate) floating_error: String,
+    pub(crate) floating: Option<FloatingReport>,
 }
 
 pub(crate) struct Description {
@@ -57,8 +57,12 @@ impl Description {
             let own = lock(&self.own).clone();
             current.reach = own.reach;
             let mut warnings = lag.warnings();
-            warnings
-                .extend([own.address_error, own.floating_error, current.warning].into_iter().filter(|text| !text.is_empty()));
+            let failure = |FloatingReport { addr, error }: &FloatingReport| {
+                error.as_ref().map(|why| format!("it cannot take the floating address {addr}: {why}"))
+            };
+            let floating_error = own.floating.as_ref().and_then(failure).unwrap_or_default();
+            current.network.floating = own.floating;
+            warnings.extend([own.address_error, floating_error, current.warning].into_iter().filter(|text| !text.is_empty()));
             current.warning = warnings.join("; ");
             self.latest.send_if_modified(|latest| {
                 let is_new = latest.as_ref() != Some(&current);

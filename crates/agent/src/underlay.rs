@@ -10,7 +10,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use skep_types::NodeId;
 use skep_types::dataplane::DataPlane;
-use skep_types::underlay::{FloatingClaim, HostKey, HostNetwork, Probe, ProbeRound};
+use skep_types::underlay::{FloatingClaim, FloatingReport, HostKey, HostNetwork, Probe, ProbeRound};
 use tokio::time::Instant;
 
 use self::prober::Prober;
@@ -110,9 +110,11 @@ async fn float(inner: &AgentState, plane: &Plane, underlay: &dyn Underlay) {
         if claim != last || (claim != FloatingClaim::None && Instant::now() >= due) {
             last = claim;
             due = Instant::now() + INTERVAL;
-            let error = underlay.float(claim).await.err().zip(floating);
-            let text = error.map(|(why, addr)| format!("it cannot take the floating address {addr}: {why}"));
-            inner.description.report(|own| own.floating_error = text.unwrap_or_default());
+            let error = underlay.float(claim).await.err();
+            // A claim to keep the address also succeeds on a host that lacks it.
+            if !matches!(claim, FloatingClaim::Keep(_)) || error.is_some() {
+                inner.description.report(|own| own.floating = floating.map(|addr| FloatingReport { addr, error }));
+            }
         }
         if last == FloatingClaim::None {
             changes.await;

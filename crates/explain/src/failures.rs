@@ -29,6 +29,8 @@ pub struct SoleNodes {
     pub images: BTreeMap<String, String>,
     /// ID of the only node that accepts requests for host names.
     pub entry: Option<String>,
+    /// ID of the manager that forwards the packets between nodes behind routers.
+    pub relay: Option<String>,
     /// Volumes that have neither a task nor a standby, by the ID of their node.
     pub volumes: BTreeMap<String, Vec<String>>,
 }
@@ -52,6 +54,7 @@ pub fn failures(
         let ends_quorum = !problems.is_empty();
         if ends_quorum {
             problems.extend(standbys_without_quorum(id, services, &names));
+            problems.extend((sole.relay.as_deref() == Some(id)).then(|| lost_relay(nodes)));
         }
         if sole.entry.as_deref() == Some(id) && nodes.len() > 1 {
             let text = "no host name answers: no other node accepts their requests".to_owned();
@@ -73,6 +76,20 @@ pub fn failures(
         Some(NodeLoss { node_id: id.to_owned(), hostname: hostname.to_owned(), problems, failovers })
     };
     nodes.iter().filter_map(loss).collect()
+}
+
+fn is_behind_router(node: &Value) -> bool {
+    node["Status"]["Router"].is_string()
+}
+
+/// Describes the loss of the relay, when no quorum is left to choose another one.
+fn lost_relay(nodes: &[Value]) -> LossProblem {
+    let count = nodes.iter().filter(|node| is_behind_router(node)).count();
+    without_advice(
+        "relay",
+        "",
+        format!("the {count} workers behind routers no longer reach each other: it forwards their packets"),
+    )
 }
 
 /// Returns the problem that the managers lose their majority with this node.
@@ -97,6 +114,7 @@ fn quorum(node: &Value, nodes: &[Value]) -> Option<LossProblem> {
         text(node, "/Spec/Role") != "manager"
             && text(node, "/Status/State") == "ready"
             && text(node, "/Spec/Availability") == "active"
+            && !is_behind_router(node)
             && !is_outdated_version(text(node, "/Description/Engine/EngineVersion"))
     };
     let missing = SAFE_MANAGERS.saturating_sub(managers);
@@ -372,6 +390,16 @@ mod tests {
         assert_eq!(after_quorum(service("b", "c")), [""; 0]);
         let three = ["a", "b", "c"].map(|name| node(name, "manager", "reachable"));
         assert_eq!(texts(&three, &[service("b", "a")], &json!({})), [""; 0]);
+    }
+
+    #[test]
+    fn workers_behind_routers_are_no_spare_managers_and_need_their_relay() {
+        let mut nodes = [node("a", "manager", "reachable"), node("b", "worker", ""), node("c", "worker", "")];
+        nodes[1..].iter_mut().for_each(|node| node["Status"]["Router"] = "203.0.113.9".into());
+        let forecasts = serde_json::from_value(json!({"a": {}})).unwrap();
+        let losses = failures(&nodes, &[], &forecasts, &SoleNodes { relay: Some("a".to_owned()), ..SoleNodes::default() });
+        let problems: Vec<_> = losses[0].problems.iter().map(|problem| (&*problem.kind, &*problem.advice)).collect();
+        assert_eq!(problems, [("quorum", "skep swarm join-token manager"), ("relay", "")]);
     }
 
     #[test]

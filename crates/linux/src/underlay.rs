@@ -79,7 +79,7 @@ pub fn host_network() -> io::Result<HostNetwork> {
     let addresses: Vec<Ipv4Net> = own.filter(is_usable).take(MAX_REPORTED).collect();
     let is_other = |net: &Ipv4Net| is_usable(net) && addresses.iter().all(|own| own.network() != *net);
     let routes = route_lines()?.filter_map(|line| route(&line)).filter(is_other).take(MAX_REPORTED).collect();
-    Ok(HostNetwork { addresses, routes, is_translated: false })
+    Ok(HostNetwork { addresses, routes, ..HostNetwork::default() })
 }
 
 /// Opens a socket for the ARP frames of a link that have these four bytes at `offset`.

@@ -63,7 +63,7 @@ fn configure(
             return Ok(());
         }
         Some(url) => {
-            check_url(&url).map_err(invalid)?;
+            check_url(&url, "the address for alerts").map_err(invalid)?;
             let delay = alerts.webhook.as_ref().map_or(DEFAULT_DELAY, |webhook| webhook.delay);
             alerts.webhook = Some(Webhook { format: AlertFormat::of(&url), url, delay });
         }

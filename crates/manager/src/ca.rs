@@ -12,7 +12,7 @@ use skep_types::{NodeId, Secret, Time};
 
 use crate::control::DecisionError;
 use crate::error::{invalid, rpc};
-use crate::rejoin::{self, Past};
+use crate::rejoin;
 use crate::shared::Shared;
 use crate::tokens;
 
@@ -39,7 +39,6 @@ fn sign(shared: &Shared, store: &Store, csr: &str, node: NodeId, role: Role) -> 
         unlock_key,
         unlock_version: c.meta.version,
         pace: shared.pace(),
-        is_copy: false,
     })
 }
 
@@ -107,18 +106,17 @@ pub(crate) async fn issue(shared: &Shared, r: &CertificateRequest) -> Result<Iss
             if is_removed(store, id) {
                 return Err(not_a_member(id).into());
             }
-            let past = host.map_or(Ok(Past::None), |(key, hostname)| rejoin::past(store, key, hostname))?;
-            let node = match past {
-                Past::Node(former) => {
+            let node = match host.map_or(Ok(None), |(key, hostname)| rejoin::former(store, key, hostname))? {
+                Some(former) => {
                     t.reads.push((ObjectKey::Node(former.id), former.meta.version));
                     shared.heard.note(former.id);
                     rejoin::returned(former, permission.role, r.availability)
                 }
-                Past::None | Past::Copy => Node::new(id, permission.role, r.availability),
+                None => Node::new(id, permission.role, r.availability),
             };
             let cert = sign(shared, store, &r.csr, node.id, permission.role)?;
             t.ops.push(Op::PutNode(Box::new(node)));
-            Ok((t, IssuedCertificate { is_copy: matches!(past, Past::Copy), ..cert }))
+            Ok((t, cert))
         })
         .await
         .map_err(ControlError::from)

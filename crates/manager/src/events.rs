@@ -38,7 +38,7 @@ pub(crate) struct ManagerState {
 
 /// Creates the event for a manager whose state has changed.
 pub(crate) fn manager_event(n: &Node, old: ManagerState, new: ManagerState, time: Time) -> Event {
-    let name = n.spec.name.clone().unwrap_or_else(|| n.description.hostname.clone());
+    let name = n.name().to_owned();
     let mut attributes = BTreeMap::from([("name".to_owned(), name)]);
     let word = |s: ManagerState| if s.reachable { "reachable" } else { "unreachable" };
     for (key, old, new) in

@@ -8,28 +8,17 @@ use skep_types::underlay::HostKey;
 
 use crate::error::rpc;
 
-/// The past of a host in a swarm.
-#[derive(Debug)]
-pub(crate) enum Past<'a> {
-    /// No node has its key.
-    None,
-    /// It was this node.
-    Node(&'a Node),
-    /// Another machine has its key.
-    Copy,
-}
-
-/// Looks for the former node of a host.
+/// Looks for the former node of a host. A copy of another machine has its key, but no node.
 ///
 /// # Errors
 /// [`Code::Conflict`] if that node is up. Its host may have left without a connection, so the answer can change within seconds.
-pub(crate) fn past<'a>(store: &'a Store, key: HostKey, hostname: &str) -> Result<Past<'a>, ControlError> {
-    let Some(node) = store.nodes_with(NodeTag::Host(key)).next() else { return Ok(Past::None) };
+pub(crate) fn former<'a>(store: &'a Store, key: HostKey, hostname: &str) -> Result<Option<&'a Node>, ControlError> {
+    let Some(node) = store.nodes_with(NodeTag::Host(key)).next() else { return Ok(None) };
     let has_same_name = node.description.hostname == hostname;
     match node.state {
-        NodeState::Down if has_same_name || node.has_left() => Ok(Past::Node(node)),
+        NodeState::Down if has_same_name || node.has_left() => Ok(Some(node)),
         _ if has_same_name => Err(rpc(Code::Conflict, format!("node {} has the key of this host, and is up", node.id))),
-        _ => Ok(Past::Copy),
+        _ => Ok(None),
     }
 }
 
@@ -61,17 +50,16 @@ mod tests {
             node.description.host_key = Some(HostKey([1; 32]));
             let mut store = Store::default();
             store.apply(1, &Transaction::new(Time(1), vec![], vec![Op::PutNode(Box::new(node))])).expect("applied");
-            match past(&store, HostKey([key; 32]), hostname) {
-                Ok(Past::None) => "new",
-                Ok(Past::Node(_)) => "same",
-                Ok(Past::Copy) => "copy",
+            match former(&store, HostKey([key; 32]), hostname) {
+                Ok(None) => "new",
+                Ok(Some(_)) => "same",
                 Err(_) => "wait",
             }
         };
         assert_eq!(judge(NodeState::Down, "", 1, "w1"), "same");
         assert_eq!(judge(NodeState::Down, Node::LEFT, 1, "renamed"), "same");
-        assert_eq!(judge(NodeState::Down, "", 1, "w2"), "copy");
-        assert_eq!(judge(NodeState::Ready, "", 1, "w2"), "copy");
+        assert_eq!(judge(NodeState::Down, "", 1, "w2"), "new");
+        assert_eq!(judge(NodeState::Ready, "", 1, "w2"), "new");
         assert_eq!(judge(NodeState::Ready, "", 1, "w1"), "wait");
         assert_eq!(judge(NodeState::Down, Node::LEFT, 2, "w1"), "new");
     }

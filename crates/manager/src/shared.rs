@@ -141,7 +141,12 @@ impl Shared {
 
     /// Whether any manager has received a message from the node since this manager became the leader.
     pub(crate) fn heard_in_this_term(&self, node: NodeId) -> bool {
-        self.leading_since().is_none_or(|b| self.heard.last(node).max(self.steady.last(node)).is_some_and(|at| at > b))
+        self.leading_since().is_none_or(|b| self.last_heard(node).is_some_and(|at| at > b))
+    }
+
+    /// Returns the time at which any manager has last received a message from the node.
+    pub(crate) fn last_heard(&self, node: NodeId) -> Option<Instant> {
+        self.heard.last(node).max(self.steady.last(node))
     }
 
     /// Writes a transaction, and waits until it is committed and applied on this manager.

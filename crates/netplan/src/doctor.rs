@@ -258,7 +258,7 @@ fn peers(seen: &Observations, out: &mut Out) {
             }
             (None, Some(None)) => {
                 let text = format!(
-                    "{addr} responds, but not to VXLAN packets. Allow UDP port {port} between the nodes in the firewalls of \
+                    "{addr} responds, but not to the packets of containers. Allow UDP port {port} between the nodes in the firewalls of \
                      both hosts and of the network"
                 );
                 out.of(peer.node, Severity::Fault, "underlay", text);

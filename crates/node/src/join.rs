@@ -146,7 +146,6 @@ async fn found(shared: &Arc<NodeContext>, r: InitRequest) -> Result<RunningNode,
         // Lower than any version that the replicated state assigns.
         unlock_version: Version(1),
         pace: Pace::FASTEST,
-        is_copy: false,
     };
     let keys = Keys::new(root.cert_pem().to_owned(), &cert, key)?;
     let mut disk = NodeRecord {
@@ -290,9 +289,6 @@ async fn enter_by_token(
             answer => break answer?,
         }
     };
-    if cert.is_copy {
-        identity::forget(shared)?;
-    }
     let mut disk = NodeRecord {
         node: cert.node,
         cluster: cert.cluster,

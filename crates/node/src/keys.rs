@@ -193,7 +193,6 @@ mod tests {
 
     fn cert(role: Role, unlock: &str, version: u64) -> IssuedCertificate {
         IssuedCertificate {
-            is_copy: false,
             node: NodeId(1),
             cluster: ClusterId(1),
             role,

@@ -1,5 +1,6 @@
 //! `swarm renew`: brings a host back into contact with its swarm, whether its certificate has expired or an address has changed.
 
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use skep_types::certificate::RenewRequest;
 use skep_types::control::{Code, ControlError, LocalState};
 use skep_types::spec::Role;
 
-use crate::error::{internal, locked, not_in_swarm};
+use crate::error::{internal, invalid, locked, not_in_swarm};
 use crate::files::NodeRecord;
 use crate::join::with_port;
 use crate::node::NodeContext;
@@ -26,6 +27,7 @@ pub(crate) async fn renew(shared: &Arc<NodeContext>, request: RenewRequest) -> R
     let mut disk = NodeRecord { refusal: String::new(), ..old.clone() };
     if let Some((addr, from)) = request.advertise {
         let has_had_address = address::is_own(addr);
+        check_address(shared, &old, addr, has_had_address).await?;
         disk = NodeRecord { advertise_from: from, has_had_address, ..address::with_address(&disk, addr, has_had_address) };
     }
     if disk != old {
@@ -42,6 +44,21 @@ pub(crate) async fn renew(shared: &Arc<NodeContext>, request: RenewRequest) -> R
         Role::Worker | Role::Manager => resume::renew_alone(shared, None).await?,
     }
     if has_news { reconnect(shared, remote).await } else { Ok(()) }
+}
+
+/// Refuses an address at which the other nodes cannot reach this host. Hosts behind routers may all have the same one.
+async fn check_address(shared: &NodeContext, disk: &NodeRecord, addr: Ipv4Addr, is_own: bool) -> Result<(), ControlError> {
+    let is_other = shared.running.lock().await.as_ref().is_some_and(|running| running.agent.has_peer_at(addr));
+    let why = if addr.is_unspecified() || addr.is_multicast() || addr.is_broadcast() {
+        "it is not the address of a host"
+    } else if addr.is_loopback() && !disk.data_path.is_some_and(|old| old.is_loopback()) {
+        "it is a loopback address"
+    } else if is_other && !is_own {
+        "another node has it. If that has changed, update or remove that node first"
+    } else {
+        return Ok(());
+    };
+    Err(invalid(format!("--advertise-addr {addr}: {why}. Use the address at which the other nodes reach this host")))
 }
 
 /// Exchanges addresses with another manager. If all of them have moved, they have no other way to elect a leader.

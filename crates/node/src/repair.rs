@@ -130,7 +130,6 @@ async fn from_backup(shared: &Arc<NodeContext>, r: RestoreRequest) -> Result<Run
         unlock_key: c.unlock_key.clone(),
         unlock_version: c.meta.version,
         pace: Pace::FASTEST,
-        is_copy: false,
     };
     let keys = Keys::new(c.root_ca_cert.clone(), &cert, key)?;
     let disk = NodeRecord {

@@ -37,6 +37,9 @@ pub struct EntryView {
     /// Name of that node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub floating_node: Option<String>,
+    /// The reason why the node that the managers have chosen does not have it.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub floating_error: String,
     /// The addresses that the address hook has accepted. Missing without a hook.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub published_addresses: Option<Vec<String>>,

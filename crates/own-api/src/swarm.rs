@@ -160,7 +160,7 @@ pub struct NodeLoss {
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct LossProblem {
-    /// `quorum`, `entry`, `data`, `image`, `backups`, `standby` or `waits`.
+    /// `quorum`, `relay`, `entry`, `data`, `image`, `backups`, `standby` or `waits`.
     pub kind: String,
     /// Name of the service. Empty if the problem concerns the swarm.
     pub service: String,

@@ -30,7 +30,7 @@ pub fn event_of(c: &Change, time: Time) -> Option<Event> {
                 // Only containers or volumes on this node have changed, not the node itself.
                 return None;
             }
-            let name = |n: &Node| n.spec.name.clone().unwrap_or_else(|| n.description.hostname.clone());
+            let name = |n: &Node| n.name().to_owned();
             Some(event("node", id, (old.as_deref(), new.as_deref()), |n| (n.meta, name(n)), node, time))
         }
         Change::Service { id, old, new } => {

@@ -8,7 +8,7 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 use skep_types::ServiceId;
 use skep_types::container::Event;
-use skep_types::object::{Node, Task, TaskState};
+use skep_types::object::{Task, TaskState};
 
 use crate::backup_events::backup_events;
 use crate::events::event_of;
@@ -93,10 +93,6 @@ impl FromIterator<Arc<RecordedEvent>> for Timeline {
     }
 }
 
-fn hostname(node: &Node) -> String {
-    node.spec.name.clone().unwrap_or_else(|| node.description.hostname.clone())
-}
-
 impl Store {
     /// Returns the timeline after a transaction, oldest event first.
     #[must_use]
@@ -137,7 +133,7 @@ impl Store {
         let mut attributes =
             BTreeMap::from([("name".to_owned(), task.name()), ("service".to_owned(), task.service_name.to_string())]);
         if let Some(node) = task.node.and_then(|id| self.nodes.get(&id)) {
-            attributes.insert("node".to_owned(), hostname(node));
+            attributes.insert("node".to_owned(), node.name().to_owned());
         }
         if let Some(container) = task.status.container.as_ref().filter(|container| container.exit_code != 0) {
             attributes.insert("exitCode".to_owned(), container.exit_code.to_string());
@@ -177,7 +173,7 @@ fn is_significant(change: &Change) -> bool {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use skep_types::object::{NodeState, Service};
+    use skep_types::object::{Node, NodeState, Service};
     use skep_types::spec::{Availability, Role, ServiceMode, ServiceSpec};
     use skep_types::{NodeId, TaskId, Time};
 

@@ -21,7 +21,7 @@ impl Store {
     pub fn node_name(&self, id: NodeId) -> String {
         let node = self.node(id);
         let former = || self.lost_holder(id).map_or_else(|| id.to_string(), |holder| holder.name.clone());
-        node.map_or_else(former, |node| node.spec.name.clone().unwrap_or_else(|| node.description.hostname.clone()))
+        node.map_or_else(former, |node| node.name().to_owned())
     }
 
     /// Returns the events for a change of the tables in a transaction that was proposed at `time`.

@@ -145,7 +145,7 @@ impl<'a> VolumeChanges<'a> {
 pub fn keep_lost_volumes(cluster: &mut Cluster, node: &Node, now: Time) {
     cluster.lost_volumes.extend(node.volumes.values().cloned());
     cluster.lost_volumes.drain(..cluster.lost_volumes.len().saturating_sub(MAX_LOST));
-    let name = node.spec.name.clone().unwrap_or_else(|| node.description.hostname.clone());
+    let name = node.name().to_owned();
     cluster.lost_holders.insert(node.id, LostHolder { name, since: if node.has_left() { node.state_since } else { now } });
     let holders: BTreeSet<NodeId> = cluster.lost_volumes.iter().map(|record| record.holder).collect();
     cluster.lost_holders.retain(|id, _| holders.contains(id));

@@ -73,20 +73,20 @@ fn split(url: &str) -> (&str, &str) {
     (authority.rsplit_once('@').map_or(authority, |(_, host)| host), path)
 }
 
-/// Checks the address of a webhook. It may contain a secret, so the error does not repeat it.
+/// Checks the address of a webhook, which errors call `subject`. It may contain a secret, so they do not repeat it.
 ///
 /// # Errors
 /// A description of the error for the user.
-pub fn check_url(url: &str) -> Result<(), String> {
+pub fn check_url(url: &str, subject: &str) -> Result<(), String> {
     let has_scheme = url.starts_with("https://") || url.starts_with("http://");
     if !has_scheme || split(url).0.trim_start_matches(':').is_empty() {
-        return Err("the address for alerts must begin with https://HOST or http://HOST".to_owned());
+        return Err(format!("{subject} must begin with https://HOST or http://HOST"));
     }
     if url.len() > MAX_URL {
-        return Err(format!("the address for alerts is too long: at most {MAX_URL} characters"));
+        return Err(format!("{subject} is too long: at most {MAX_URL} characters"));
     }
     if url.contains(|c: char| c.is_whitespace() || c.is_control()) {
-        return Err("the address for alerts contains a space or a control character".to_owned());
+        return Err(format!("{subject} contains a space or a control character"));
     }
     Ok(())
 }
@@ -323,12 +323,12 @@ mod tests {
             "https://h/se cret",
             "https://h/\nsecret",
         ] {
-            let error = check_url(url).expect_err(url);
+            let error = check_url(url, "it").expect_err(url);
             assert!(!error.contains("secret") && error.starts_with("the address for alerts"), "{error}");
         }
-        assert!(check_url(&format!("https://h/{}", "x".repeat(MAX_URL))).is_err());
+        assert!(check_url(&format!("https://h/{}", "x".repeat(MAX_URL)), "it").is_err());
         let url = "https://me:secret@example.org:8443/secret?token=secret";
-        assert_eq!(check_url(url), Ok(()));
+        assert_eq!(check_url(url, "it"), Ok(()));
         let webhook = Webhook { url: Secret(url.to_owned()), format: AlertFormat::Json, delay: DEFAULT_DELAY };
         let alerts = Alerts { webhook: Some(webhook), ..Alerts::default() };
         assert!(!format!("{alerts:?}").contains("secret"));

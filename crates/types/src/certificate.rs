@@ -67,7 +67,4 @@ pub struct IssuedCertificate {
     /// Pace of the swarm, for the first connection of a new node.
     #[serde(default)]
     pub pace: Pace,
-    /// Another node has the key of the host, which must draw a new one.
-    #[serde(default)]
-    pub is_copy: bool,
 }

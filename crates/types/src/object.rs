@@ -367,6 +367,12 @@ impl Node {
     /// The start of the message of a node whose copy has tried to take its place.
     pub const CLONED: &str = "a clone of this host was refused";
 
+    /// Returns the name for users.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        self.spec.name.as_deref().unwrap_or(&self.description.hostname)
+    }
+
     /// True if the host has left the swarm, and has not joined again as this node.
     #[must_use]
     pub fn has_left(&self) -> bool {

@@ -254,6 +254,9 @@ pub struct EntryStatus {
     /// Name of the node that has it.
     #[serde(default)]
     pub holder: Option<String>,
+    /// The reason why the chosen node does not have it. Empty if there is none yet.
+    #[serde(default)]
+    pub floating_error: String,
     /// The addresses that the hook has accepted. `None` without a hook.
     #[serde(default)]
     pub published: Option<Vec<Ipv4Addr>>,

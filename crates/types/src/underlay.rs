@@ -108,6 +108,18 @@ pub struct HostNetwork {
     pub routes: Vec<Ipv4Net>,
     /// It has never had the address that it advertises.
     pub is_translated: bool,
+    /// Set while it is the holder of the floating address.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub floating: Option<FloatingReport>,
+}
+
+/// The result of a claim to the floating address.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FloatingReport {
+    /// The address.
+    pub addr: Ipv4Addr,
+    /// The reason why the host does not have it.
+    pub error: Option<String>,
 }
 
 /// The results of a node's probes. They name only peers that are not down.

@@ -34,7 +34,6 @@ impl Handler for Echo {
         let who = Identity { node: NodeId(u128::MAX - 9), role: Role::Worker, cluster: CLUSTER };
         let chain = self.0.issue(&r.csr, &who, SystemTime::now(), Duration::from_secs(3600)).unwrap();
         Ok(IssuedCertificate {
-            is_copy: false,
             node: who.node,
             cluster: CLUSTER,
             role: who.role,

@@ -43,6 +43,7 @@ fn shown(status: EntryStatus) -> EntryView {
         node_constraints: status.constraints,
         floating_address: status.floating.map(|addr| addr.to_string()),
         floating_node: status.holder,
+        floating_error: status.floating_error,
         published_addresses: status.published.map(|all| all.iter().map(ToString::to_string).collect()),
         address_hook_error: status.hook_error,
         nodes: status.nodes.into_iter().map(|node| EntryNode { hostname: node.name, error: node.error }).collect(),

@@ -34,7 +34,9 @@ pub(crate) async fn failures(State(app): State<ApiState>) -> Handled {
     let found = services::fetch(&app, ControlRequest::ListServices).await?;
     let pins = found.iter().filter_map(|service| Some((service.id, service.spec.task.image_pin.as_ref()?.id.as_str())));
     let images = sole_images(&app, &pins.collect::<Vec<_>>()).await;
-    let sole = SoleNodes { images, entry: sole_entry(&app).await, volumes: idle_volumes(&ready, &found) };
+    let has_routers = all.iter().any(|view| view.node.underlay.is_behind_router);
+    let relay = if has_routers { app.cluster.status().await?.tunnel.relay.map(|id| id.to_string()) } else { None };
+    let sole = SoleNodes { images, relay, entry: sole_entry(&app).await, volumes: idle_volumes(&ready, &found) };
     let describe = move || {
         let found: Vec<Value> =
             found.iter().map(|service| services::shown(&standby_json::with_shared(service, &found), &[], false)).collect();

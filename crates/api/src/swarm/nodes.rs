@@ -39,6 +39,10 @@ pub(crate) fn shown(view: &NodeView) -> Value {
     if !n.message.is_empty() {
         status["Message"] = json!(n.message);
     }
+    // An extension of Skep.
+    if let Some(router) = n.underlay.seen_at.filter(|_addr| n.underlay.is_behind_router) {
+        status["Router"] = json!(router);
+    }
     let mut out = json!({
         "ID": n.id, "Version": {"Index": n.meta.version.0}, "CreatedAt": n.meta.created_at.rfc3339(),
         "UpdatedAt": n.meta.updated_at.rfc3339(), "Spec": spec_json(&n.spec),

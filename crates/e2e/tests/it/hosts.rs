@@ -91,15 +91,16 @@ fn two_hosts_are_added_once(w: &mut Testbed) {
     ok(w, "node2", "! ls -A /usr/local/bin | grep '^\\.skep'");
     let state = "skep node ls -q | xargs skep node inspect --format '{{.Version.Index}} {{.Spec.Labels}} {{.Status.State}}'; \
                  stat -c %i /usr/local/bin/skep";
-    // The nodes also change while they begin to encrypt, which their public addresses call for.
-    wait("another run that changes nothing", || {
-        let before = ok(w, "node1", state);
-        assert_eq!(before.matches(" map[zone:a] ready").count(), 2, "{before}");
-        let again = ok(w, "node1", add);
-        assert_eq!(again.matches("✓ is already a worker").count(), 2, "{again}");
-        let after = ok(w, "node1", state);
-        that(after == before, format!("{before}became\n{after}"))
+    // The nodes change while they begin to encrypt, which their public addresses call for.
+    wait("encryption", || {
+        let status = ok(w, "node1", "skep swarm status");
+        that(status.contains("all traffic between nodes is encrypted"), status)
     });
+    let before = ok(w, "node1", state);
+    assert_eq!(before.matches(" map[zone:a] ready").count(), 2, "{before}");
+    let again = ok(w, "node1", add);
+    assert_eq!(again.matches("✓ is already a worker").count(), 2, "{again}");
+    assert_eq!(ok(w, "node1", state), before, "the second run changed something");
 }
 
 fn problems_are_reported_at_once(w: &mut Testbed) {

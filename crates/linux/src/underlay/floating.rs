@@ -3,6 +3,7 @@
 use std::io;
 use std::net::Ipv4Addr;
 use std::os::fd::OwnedFd;
+use std::time::Duration;
 
 use nix::sys::socket::SockProtocol;
 use rustix::net::SendFlags;
@@ -17,6 +18,13 @@ use crate::net::msg::{ACK, CREATE, Msg, REPLACE, Socket};
 pub(crate) const LABEL: &str = "skep-floating";
 /// Lifetime in seconds. It outlasts a restart of the daemon.
 const LIFETIME: u32 = 5;
+/// Time for the answer to one request for the address, which only crosses a link.
+const ANSWER: Duration = Duration::from_millis(50);
+/// Max requests before the address is taken. They outlast the second after which a former holder gives it up.
+const REQUESTS: u32 = 30;
+/// Requests in a row without an answer that show that the address is free.
+const UNANSWERED: u32 = 2;
+const EVERYONE: Mac = Mac([0xff; 6]);
 const NEWADDR: u16 = 20;
 const DELADDR: u16 = 21;
 const IFA_ADDRESS: u16 = 1;
@@ -51,9 +59,36 @@ impl Held {
         msg
     }
 
-    /// True if another host has used the address since the last call.
-    fn has_rival(&self) -> bool {
-        frames(&self.socket).filter(|frame| frame[6..12] != self.mac.0 && frame[28..32] == self.addr.octets()).count() > 0
+    /// Returns another machine that has used the address since the last call.
+    fn rival(&self) -> Option<Mac> {
+        let senders = frames(&self.socket).map(|frame| Mac(std::array::from_fn(|at| frame[6 + at])));
+        senders.filter(|mac| *mac != self.mac).last()
+    }
+
+    /// Sends a request for the address. With the address itself as the source, that is an announcement.
+    fn request(&self, source: Ipv4Addr, to: Mac) -> io::Result<()> {
+        rustix::net::send(&self.socket, &arp::request((self.mac, source), (to, self.addr), 0), SendFlags::DONTWAIT)?;
+        Ok(())
+    }
+
+    /// Waits until no other machine answers for the address (RFC 5227).
+    fn await_free(&self) -> io::Result<()> {
+        let mut last = self.rival();
+        let mut unanswered = 0;
+        for _ in 0..REQUESTS {
+            self.request(Ipv4Addr::UNSPECIFIED, EVERYONE)?;
+            std::thread::sleep(ANSWER);
+            match self.rival() {
+                // A former holder yields to this. The others on the link do not see it, so they keep using a foreign machine.
+                Some(mac) => {
+                    self.request(self.addr, mac)?;
+                    (last, unanswered) = (Some(mac), 0);
+                }
+                None if unanswered + 1 == UNANSWERED => return Ok(()),
+                None => unanswered += 1,
+            }
+        }
+        Err(io::Error::other(format!("the machine with the hardware address {} has it", last.unwrap_or(EVERYONE))))
     }
 }
 
@@ -65,7 +100,7 @@ impl Floating {
     /// Follows a claim. It must be repeated each second. The call may wait for other changes of the network.
     ///
     /// # Errors
-    /// The host has no link for the address, or a system call has failed.
+    /// The host has no link for the address, another machine has it, or a system call has failed.
     pub fn follow(&mut self, claim: FloatingClaim) -> io::Result<()> {
         let mut route = Socket::open(SockProtocol::NetlinkRoute)?;
         let (FloatingClaim::Keep(addr) | FloatingClaim::Take(addr)) = claim else { return self.release(&mut route) };
@@ -90,16 +125,16 @@ impl Floating {
             Some(held) => held,
             none => none.insert(Held::open(&route, addr, link)?),
         };
-        if held.has_rival() && !takes {
+        if held.rival().is_some() && !takes {
             return self.release(&mut route);
+        }
+        if present.is_none() {
+            held.await_free()?;
         }
         let mut msg = held.message(NEWADDR, ACK | CREATE | REPLACE);
         msg.attr(IFA_CACHEINFO, &[LIFETIME, LIFETIME, 0, 0].map(u32::to_ne_bytes).concat());
         route.request(msg)?;
-        if takes {
-            rustix::net::send(&held.socket, &arp::request((held.mac, addr), (Mac([0xff; 6]), addr), 0), SendFlags::DONTWAIT)?;
-        }
-        Ok(())
+        if takes { held.request(addr, EVERYONE) } else { Ok(()) }
     }
 
     fn release(&mut self, route: &mut Socket) -> io::Result<()> {

@@ -31,7 +31,7 @@ pub(super) fn change(
     if let Some(hook) = hook {
         if !hook.is_empty() {
             // The address can contain a password.
-            skep_types::alert::check_url(hook).map_err(|why| invalid(why.replace("for alerts", "of the hook")))?;
+            skep_types::alert::check_url(hook, "the address of the hook").map_err(invalid)?;
         }
         way_in = WayIn { hook: hook.clone(), published: Vec::new(), error: String::new(), ..way_in };
     }
@@ -42,13 +42,11 @@ fn read_floating(store: &Store, text: &str) -> Result<Ipv4Addr, ControlError> {
     let refuse = |why: &str| invalid(format!("invalid floating address {text:?}: {why}"));
     let addr: Ipv4Addr = text.parse().map_err(|_| refuse("use one IPv4 address without a prefix, such as 192.168.1.50"))?;
     for node in store.nodes() {
-        if node.addr == Some(addr) || node.underlay.seen_at == Some(addr) {
-            return Err(refuse(&format!("{} has it. Use an address that no machine has", store.node_name(node.id))));
+        let addresses = &node.description.network.addresses;
+        if [node.addr, node.underlay.seen_at].contains(&Some(addr)) || addresses.iter().any(|own| own.addr == addr) {
+            return Err(refuse(&format!("{} has it. Use an address that no machine has", node.name())));
         }
-        for own in &node.description.network.addresses {
-            if own.addr == addr {
-                return Err(refuse(&format!("{} has it. Use an address that no machine has", store.node_name(node.id))));
-            }
+        for own in addresses {
             if own.prefix < 31 && [own.network().addr, own.broadcast()].contains(&addr) {
                 return Err(refuse(&format!("no machine can have it in {}", own.network())));
             }

@@ -4,10 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use skep_options::encryption::Encryption;
 use skep_pki::{JoinToken, UnlockKey};
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
-use skep_types::object::{Cluster, Version};
+use skep_types::object::{Cluster, Node, Version};
 use skep_types::spec::{CaSpec, ClusterSpec};
 use skep_types::{Secret, Time};
 
@@ -61,7 +62,20 @@ pub(crate) fn check(spec: &ClusterSpec) -> Result<(), ControlError> {
 /// # Errors
 /// Names the permitted values.
 pub fn check_labels(labels: &skep_types::spec::Labels) -> Result<(), ControlError> {
-    skep_options::encryption::Encryption::read(labels).map(drop).map_err(invalid)
+    Encryption::read(labels).map(drop).map_err(invalid)
+}
+
+/// Refuses to end the tunnel while a node needs it.
+fn check_routers(store: &Store, old: &ClusterSpec, new: &ClusterSpec) -> Result<(), ControlError> {
+    let is_never = |spec: &ClusterSpec| Encryption::read(&spec.labels) == Ok(Encryption::Never);
+    let needs_it = |node: &&Arc<Node>| node.underlay.is_behind_router && !node.has_left();
+    let Some(node) = store.nodes().find(needs_it).filter(|_node| is_never(new) && !is_never(old)) else { return Ok(()) };
+    let text = format!(
+        "turn encryption off: {} is behind a router, and reaches the other nodes only through the tunnel. Run `skep swarm leave` on \
+         it first",
+        node.name()
+    );
+    Err(rpc(Code::FailedPrecondition, text))
 }
 
 /// Applies new settings to the cluster object. Creates an unlock key if managers are to be locked, and replaces the
@@ -114,6 +128,7 @@ pub(crate) async fn update(
         .decide(|store| -> Result<_, DecisionError> {
             let old = store.cluster().ok_or_else(not_set_up)?;
             check_version(shared, ObjectKey::Cluster, old.meta.version, version)?;
+            check_routers(store, &old.spec, spec)?;
             let now = shared.clock.now();
             let c = changed(old, spec, rotate, now, || shared.clock.random())?;
             let reads = vec![(ObjectKey::Cluster, old.meta.version)];

@@ -219,13 +219,18 @@ pub(crate) fn status(store: &Store, now: Time) -> EntryStatus {
     }
     let issuer = store.issuer().map(|issuer| (**issuer).clone()).unwrap_or_default();
     let nodes = store.nodes().filter(|node| has_entry(store, node)).map(|node| {
-        let name = node.spec.name.clone().unwrap_or_else(|| node.description.hostname.clone());
+        let name = node.name().to_owned();
         EntryNode { name, id: Some(node.id), addr: node.addr, error: node_error(node) }
     });
     let way_in = store.cluster().map(|cluster| cluster.way_in.clone()).unwrap_or_default();
+    let chosen = way_in.holder.and_then(|id| store.node(id));
+    let report = chosen.and_then(|node| Some((node.name(), node.description.network.floating.as_ref()?)));
+    let report = report.filter(|(_, report)| Some(report.addr) == way_in.floating);
+    let failure = report.and_then(|(name, report)| Some(format!("{name} cannot take it: {}", report.error.as_ref()?)));
     EntryStatus {
         floating: way_in.floating,
-        holder: way_in.holder.map(|id| store.node_name(id)),
+        holder: report.filter(|(_, report)| report.error.is_none()).map(|(name, _)| name.to_owned()),
+        floating_error: failure.unwrap_or_default(),
         published: (!way_in.hook.is_empty()).then_some(way_in.published),
         hook_error: way_in.error,
         has_root: !issuer.root.is_empty(),

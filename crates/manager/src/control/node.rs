@@ -106,9 +106,16 @@ pub(crate) async fn leaves(shared: &Shared, node: NodeId) -> Result<ControlRespo
             let t = match store.node(node) {
                 // The node got a certificate but never connected, so delete it.
                 Some(n) if n.description == NodeDescription::default() => removal(store, n, now),
-                _ => {
-                    let op = Op::NodeState { node, state: NodeState::Down, message: Node::LEFT.into() };
-                    Transaction::new(now, vec![], vec![op])
+                found => {
+                    let mut t = Transaction::new(now, vec![], vec![]);
+                    // A former node has tried in vain to join again as a manager.
+                    if let Some(n) = found.filter(|n| n.role == Role::Manager && n.manager.is_none()) {
+                        t.reads.push((ObjectKey::Node(node), n.meta.version));
+                        let spec = NodeSpec { role: Role::Worker, ..n.spec.clone() };
+                        t.ops.push(Op::PutNode(Box::new(Node { role: Role::Worker, spec, ..Node::clone(n) })));
+                    }
+                    t.ops.push(Op::NodeState { node, state: NodeState::Down, message: Node::LEFT.into() });
+                    t
                 }
             };
             Ok((t, ()))

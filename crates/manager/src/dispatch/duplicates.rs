@@ -46,7 +46,7 @@ impl Rivals {
 }
 
 fn is_running(shared: &Shared, node: &Node) -> bool {
-    let heard = shared.heard.last(node.id).max(shared.steady.last(node.id));
+    let heard = shared.last_heard(node.id);
     node.state == NodeState::Ready && heard.is_some_and(|at| at.elapsed() < shared.pace().stretch(ALIVE))
 }
 

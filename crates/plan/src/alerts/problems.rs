@@ -50,9 +50,11 @@ pub struct Problem {
 /// Returns all present problems. `notices` are problems of nodes that are not in the tables.
 #[must_use]
 pub fn problems(store: &Store, notices: &BTreeMap<NodeId, String>, now: Time) -> Vec<Problem> {
-    let nodes = store
-        .nodes()
-        .filter_map(|node| node_problem(store, node, notices.get(&node.id)).or_else(|| backup_problem(store, node)));
+    let nodes = store.nodes().filter_map(|node| {
+        node_problem(store, node, notices.get(&node.id))
+            .or_else(|| backup_problem(store, node))
+            .or_else(|| hook_problem(store, node))
+    });
     let disks = store.nodes().filter_map(|node| disk_problem(node));
     let certificates = super::certificates::problems(store, now);
     let failing = failing_services(store);
@@ -71,16 +73,12 @@ pub fn problems(store: &Store, notices: &BTreeMap<NodeId, String>, now: Time) ->
 pub fn failing_services(store: &Store) -> BTreeMap<&str, String> {
     let ready = store.nodes().filter(|node| node.state == NodeState::Ready);
     let reports =
-        ready.flat_map(|node| node.description.failing_services.iter().map(move |service| (service.as_str(), name(node))));
+        ready.flat_map(|node| node.description.failing_services.iter().map(move |service| (service.as_str(), node.name())));
     reports
         .map(|(service, node)| {
             (service, format!("most requests through {node} get a status from 500: see skep service logs {service}"))
         })
         .collect()
-}
-
-fn name(node: &Node) -> &str {
-    node.spec.name.as_deref().unwrap_or(&node.description.hostname)
 }
 
 fn node_problem(store: &Store, node: &Node, notice: Option<&String>) -> Option<Problem> {
@@ -91,11 +89,11 @@ fn node_problem(store: &Store, node: &Node, notice: Option<&String>) -> Option<P
         _ if node.busy => (None, "is overloaded".to_owned()),
         // A full disk delays changes, and has its own alert.
         _ if notice.is_none() && !node.description.warning.is_empty() && !node.description.has_full_disk => {
-            let text = format!("node {}: {}", name(node), node.description.warning);
+            let text = format!("node {}: {}", node.name(), node.description.warning);
             return Some(Problem { subject: AlertSubject::Node(node.id), since: None, text, severity: Severity::Warning });
         }
         _ if notice.is_none() => {
-            let text = format!("node {}: {}", name(node), crate::underlay::problem(store, node)?);
+            let text = format!("node {}: {}", node.name(), crate::underlay::problem(store, node)?);
             let severity = if node.description.reach.silent.is_empty() { Severity::Warning } else { Severity::Failure };
             return Some(Problem { subject: AlertSubject::Node(node.id), since: None, text, severity });
         }
@@ -104,7 +102,7 @@ fn node_problem(store: &Store, node: &Node, notice: Option<&String>) -> Option<P
     Some(Problem {
         subject: AlertSubject::Node(node.id),
         since,
-        text: format!("node {} {text}", name(node)),
+        text: format!("node {} {text}", node.name()),
         severity: Severity::Failure,
     })
 }
@@ -112,12 +110,20 @@ fn node_problem(store: &Store, node: &Node, notice: Option<&String>) -> Option<P
 /// Returns the failure of a manager to back up the stacks.
 fn backup_problem(store: &Store, node: &Node) -> Option<Problem> {
     let (_, failure) = store.cluster()?.recovery.as_ref()?.failure.as_ref().filter(|(manager, _)| *manager == node.id)?;
-    let text = format!("node {}: the backup of the stacks failed: {}", name(node), failure.text);
+    let text = format!("node {}: the backup of the stacks failed: {}", node.name(), failure.text);
     Some(Problem { subject: AlertSubject::Node(node.id), since: Some(failure.at), text, severity: Severity::Backup })
 }
 
+/// Returns the failure of the address hook. Alerts are about nodes and services, so it counts for the first manager that is ready.
+fn hook_problem(store: &Store, node: &Node) -> Option<Problem> {
+    let error = Some(&store.cluster()?.way_in.error).filter(|error| !error.is_empty())?;
+    store.managers().find(|manager| manager.state == NodeState::Ready).filter(|first| first.id == node.id)?;
+    let text = format!("the address hook has failed, so visitors may be sent to a node that is down: {error}");
+    Some(Problem { subject: AlertSubject::Node(node.id), since: None, text, severity: Severity::Warning })
+}
+
 fn disk_problem(node: &Node) -> Option<Problem> {
-    let text = format!("the disk of node {} is {}", name(node), node.description.disk_state()?);
+    let text = format!("the disk of node {} is {}", node.name(), node.description.disk_state()?);
     let severity = if node.description.has_full_disk { Severity::Failure } else { Severity::Warning };
     Some(Problem { subject: AlertSubject::Disk(node.id), since: None, text, severity })
 }

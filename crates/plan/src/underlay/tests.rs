@@ -161,3 +161,13 @@ fn floating_address_moves_only_when_its_holder_fails() {
     assert_eq!(after(3, |node| node.spec.availability = Availability::Drain), Some(2));
     assert_eq!(after(2, |node| node.spec.availability = Availability::Drain), Some(2));
 }
+
+#[test]
+fn failing_hook_is_one_problem() {
+    let mut swarm = Swarm::private(3);
+    let mut cluster = swarm.cluster();
+    cluster.way_in.error = "it answered 404".into();
+    swarm.write(Op::PutCluster(Box::new(cluster)));
+    let problems = crate::alerts::problems(&swarm.0, &Default::default(), Time(1));
+    assert!(matches!(&problems[..], [one] if one.text.ends_with("it answered 404")), "{problems:?}");
+}

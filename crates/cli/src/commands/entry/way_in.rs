@@ -22,9 +22,10 @@ pub(super) fn state(status: &EntryView) -> Vec<String> {
 /// Explains why visitors may not find a node that works.
 pub(super) fn problem(status: &EntryView) -> Option<String> {
     match (&status.floating_address, &status.floating_node, status.address_hook_error.as_str()) {
-        (Some(addr), None, _) => {
-            Some(format!("No node that accepts visitors is in the subnet of the floating address {addr}."))
+        (Some(addr), None, _) if status.floating_error.is_empty() => {
+            Some(format!("No node has the floating address {addr}: it needs one in its subnet that accepts visitors."))
         }
+        (Some(addr), None, _) => Some(format!("No node has the floating address {addr}: {}.", status.floating_error)),
         (.., "") => None,
         (.., error) => Some(format!("The address hook has failed, and is called again: {error}")),
     }
@@ -36,7 +37,7 @@ pub(super) async fn await_change(app: &App) -> Result<u8, Failure> {
     for _ in 0..QUERIES {
         let status: EntryView = super::call(app, None).await?;
         why = problem(&status);
-        if !status.address_hook_error.is_empty() {
+        if !status.address_hook_error.is_empty() || !status.floating_error.is_empty() {
             break;
         }
         if why.is_none() && status.published_addresses.as_ref().is_none_or(|all| !all.is_empty()) {

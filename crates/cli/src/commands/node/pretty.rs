@@ -33,6 +33,9 @@ pub(super) fn node(node: &Value) -> String {
     if let Some(addr) = node["Status"]["Addr"].as_str().filter(|a| !a.is_empty()) {
         out += &format!(" Address:\t\t{addr}\n");
     }
+    if let Some(router) = node["Status"]["Router"].as_str() {
+        out += &format!(" Behind router:\t\t{router}\n");
+    }
     if node["ManagerStatus"].is_object() {
         out += "Manager Status:\n";
         out += &format!(" Address:\t\t{}\n", text(&node["ManagerStatus"]["Addr"]));

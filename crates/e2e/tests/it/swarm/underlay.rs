@@ -65,6 +65,7 @@ fn check_everything(bed: &Testbed) {
     let fetch = "skep service exec app sh -c 'timeout 20 wget -qO- http://db/file | md5sum'";
     bed.await_text("manager", fetch, &sum);
     bed.await_text("manager", "skep service logs db", "started");
+    check_offload(bed);
     sh("skep service update -q --constraint-rm node.hostname==worker1 --constraint-add node.role==worker db").ok();
     sh("skep volume move data worker2").ok();
     bed.await_text("manager", fetch, &sum);
@@ -75,6 +76,19 @@ fn check_everything(bed: &Testbed) {
         let report = sh("skep network doctor");
         that(report.code == 0, report.out)
     });
+}
+
+/// Checks that a kernel which passes many segments into the tunnel as one packet also gets them so. Single ones are four times slower.
+fn check_offload(bed: &Testbed) {
+    let mean_size = |host: &str, direction: &str| {
+        let links: serde_json::Value =
+            serde_json::from_str(&on(bed, host, "ip -json -stats link show skwg").ok()).expect("JSON");
+        let count = |unit: &str| links[0]["stats64"][direction][unit].as_u64().expect("a number");
+        count("bytes") / count("packets")
+    };
+    let is_process = on(bed, "worker1", "ip -details link show skwg").ok().contains("tun type tun");
+    let (sent, received) = (mean_size("worker1", "tx"), mean_size("worker2", "rx"));
+    assert!(!is_process || sent <= 1500 || received > 1500, "{sent} bytes were sent at once, and {received} received");
 }
 
 fn works_on(network: NetworkKind) -> Option<Testbed> {
@@ -98,9 +112,17 @@ fn hosts_behind_one_to_one_nat_and_a_smaller_mtu_are_one_network() {
 fn workers_behind_routers_are_one_network_also_after_a_new_address() {
     let Some(bed) = works_on(NetworkKind::Home) else { return };
     bed.sh("manager", "skep node promote worker1").fails("it is behind a router");
-    bed.playground.lan.readdress(&bed.playground.place, bed.host("worker2")).expect("another address");
+    bed.sh("manager", "skep swarm update --encryption never").fails("is behind a router");
+    bed.await_text("manager", "skep swarm status", "the 2 workers behind routers no longer reach each other");
+    let moved = bed.playground.lan.readdress(&bed.playground.place, bed.host("worker2")).expect("another address");
     await_tasks(&bed.address("manager"), 3);
     bed.await_text("manager", "skep service exec db wget -qO- http://web:8000/", "Hostname");
+    bed.await_text("manager", "skep node inspect -f '{{.Status.Router}}' worker2", &moved.to_string());
+
+    bed.sh("worker1", "skep swarm leave").ok();
+    let token = bed.sh("manager", "skep swarm join-token -q manager").ok();
+    assert_ne!(bed.sh("worker1", &format!("skep swarm join --token {token} {}", bed.address("manager"))).code, 0);
+    bed.await_text("manager", "skep node inspect -f '{{.Spec.Role}}' worker1", "worker");
 }
 
 #[test]
@@ -200,6 +222,8 @@ fn nodes_follow_new_addresses_or_name_the_command() {
     let moved = readdress("worker2");
     bed.await_text("manager", "skep why", &format!("no longer has its address {}", bed.address("worker2")));
     await_tasks(&manager, 2);
+    bed.sh("worker2", "skep swarm renew --advertise-addr 127.0.0.1").fails("it is a loopback address");
+    bed.sh("worker2", &format!("skep swarm renew --advertise-addr {manager}")).fails("another node has it");
     bed.sh("worker2", &format!("skep swarm renew --advertise-addr {moved}")).ok();
     await_tasks(&manager, 3);
 
@@ -209,6 +233,17 @@ fn nodes_follow_new_addresses_or_name_the_command() {
     HOSTS[1..].iter().for_each(|host| drop(bed.sh(host, &format!("skep swarm renew {moved}")).ok()));
     await_tasks(&moved.to_string(), 3);
     bed.await_text("manager", "skep why", "No problems");
+}
+
+#[test]
+fn workers_keep_the_new_address_of_a_manager_that_still_advertises_its_former_one() {
+    let Some(bed) = hosts(NetworkKind::Private) else { return };
+    bed.form(1);
+    let moved = bed.playground.lan.readdress(&bed.playground.place, bed.host("manager")).expect("another address");
+    HOSTS[1..].iter().for_each(|host| drop(bed.sh(host, &format!("skep swarm renew {moved}")).ok()));
+    bed.sh("manager", &format!("skep swarm renew --advertise-addr {moved}")).ok();
+    serve(&bed, "");
+    await_tasks(&moved.to_string(), 3);
 }
 
 #[test]

@@ -28,10 +28,16 @@ fn floating_address_leaves_a_host_that_is_cut_off_or_loses_power() {
     let set = |text: &str| bed.sh("manager", &format!("skep entry set --floating-address '{text}'"));
     set(&bed.address("worker1")).fails("worker1 has it");
     set("192.0.2.1").fails("it is in no node's subnet");
-    drop(set(&bed.playground.place.machine().to_string()));
+    set(&bed.playground.place.machine().to_string()).fails("its router has that address");
     bed.await_text("manager", "skep why", "its router has that address");
+    let printer = bed.playground.place.address(60).to_string();
+    let mut add = std::process::Command::new("ip");
+    assert!(add.args(["address", "add", &printer, "dev", &bed.playground.place.bridge]).status().expect("ip").success());
+    set(&printer).fails("the machine with the hardware address");
+    assert!(HOSTS.iter().all(|host| !on(&bed, host, "ip address").out.contains(&printer)));
     let floating = bed.playground.place.address(50).to_string();
     assert!(set(&floating).ok().contains(&format!("The floating address {floating} is on ")));
+    assert!(HOSTS.iter().any(|host| on(&bed, host, "ip address").out.contains(&floating)));
     let first = await_holder(&bed, &HOSTS, "");
     await_tasks(&floating, 3);
 
