@@ -78,6 +78,8 @@ fn new_machine_joins_with_user_data(w: &mut Testbed) {
 }
 
 fn two_hosts_are_added_once(w: &mut Testbed) {
+    // Nodes also change while they begin to encrypt, which their public addresses call for.
+    ok(w, "node1", "skep swarm update --encryption never");
     let add = "skep host add --label zone=a root@192.0.2.12 root@192.0.2.13";
     let planned = ok(w, "node1", &format!("{add} --dry-run"));
     assert!(planned.contains("can be added: install Skep, join the swarm"), "{planned}");
@@ -91,16 +93,16 @@ fn two_hosts_are_added_once(w: &mut Testbed) {
     ok(w, "node2", "! ls -A /usr/local/bin | grep '^\\.skep'");
     let state = "skep node ls -q | xargs skep node inspect --format '{{.Version.Index}} {{.Spec.Labels}} {{.Status.State}}'; \
                  stat -c %i /usr/local/bin/skep";
-    // The nodes change while they begin to encrypt, which their public addresses call for.
-    wait("encryption", || {
-        let status = ok(w, "node1", "skep swarm status");
-        that(status.contains("all traffic between nodes is encrypted"), status)
-    });
     let before = ok(w, "node1", state);
     assert_eq!(before.matches(" map[zone:a] ready").count(), 2, "{before}");
     let again = ok(w, "node1", add);
     assert_eq!(again.matches("✓ is already a worker").count(), 2, "{again}");
     assert_eq!(ok(w, "node1", state), before, "the second run changed something");
+    ok(w, "node1", "skep swarm update --encryption auto");
+    wait("encryption", || {
+        let status = ok(w, "node1", "skep swarm status");
+        that(status.contains("all traffic between nodes is encrypted"), status)
+    });
 }
 
 fn problems_are_reported_at_once(w: &mut Testbed) {

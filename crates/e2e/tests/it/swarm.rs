@@ -12,7 +12,7 @@ mod both;
 mod busy;
 mod chaos;
 mod client;
-mod coexist;
+pub(crate) mod coexist;
 mod compose;
 mod connect;
 mod devices;

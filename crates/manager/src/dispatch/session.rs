@@ -121,6 +121,8 @@ struct AgentSession<'a> {
     /// True for the agent of this host, whose messages cannot be lost. Its heartbeats are answered, and nothing else is sent or
     /// checked regularly, so that an idle manager wakes up less often.
     is_local: bool,
+    /// The agent has reported the addresses of its host.
+    has_addresses: bool,
     /// Time of the agent's last message, or of later data if the agent is too busy to send messages.
     heard: Instant,
     heartbeats: Heartbeats,
@@ -169,6 +171,7 @@ impl<'a> AgentSession<'a> {
         let source = source(peer.ip());
         let addr = address(&shared.store(), node, addr, peer.ip());
         limit_description(&mut description);
+        let has_addresses = !description.network.addresses.is_empty();
         let registration = ControlCall::Register(Box::new(Registration { node, description, addr, source }));
         let applied = match shared.call_once(registration).await {
             Ok(ControlAnswer::Noted { applied, .. }) => applied,
@@ -208,6 +211,7 @@ impl<'a> AgentSession<'a> {
             agent,
             mailbox,
             is_local: node == shared.config.node,
+            has_addresses,
             heard: Instant::now(),
             heartbeats,
             queue: VecDeque::new(),
@@ -285,6 +289,10 @@ impl<'a> AgentSession<'a> {
 
     /// Sends a heartbeat and the news that have waited for it. Returns the time of the next one.
     async fn send_heartbeat(&mut self) -> Result<Instant, Ended> {
+        if self.has_addresses && needs_description(&self.shared.store(), self.node) {
+            // The next session begins with it.
+            return Err(Ended);
+        }
         if let Some(advice) = self.heartbeats.advice(self.shared) {
             self.outbox.send(advice).await?;
         }
@@ -375,6 +383,12 @@ impl<'a> AgentSession<'a> {
             None => Ok(()),
         }
     }
+}
+
+/// True if a leader of the previous release has dropped the addresses and the key of a host, and no such manager is left.
+fn needs_description(store: &skep_state::Store, node: NodeId) -> bool {
+    store.node(node).is_some_and(|node| node.description.network.addresses.is_empty())
+        && store.managers().all(|manager| manager.description.form >= UNDERLAY_FORMAT)
 }
 
 /// Keeps an outdated node ready, but sends it no tasks or networks, which it could misread. A refused node would be down, and its tasks

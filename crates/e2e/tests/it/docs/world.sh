@@ -45,10 +45,10 @@ for number in $(seq 0 "$hosts"); do
     host=node$number public=192.0.2.$((10 + number))
     [ "$number" != 0 ] || host=hub
     edge=$host-router inner=10.87.$number forward=dnat outer_mtu=1500 inner_mtu=1500
+    [ "$NETWORK" != SmallMtu ] || outer_mtu=1400
     case $NETWORK-$number in
         *-0 | Public-* | Providers-1 | Home-1) edge=$host ;;
         Providers-*) inner_mtu=1460 ;;
-        SmallMtu-*) outer_mtu=1400 ;;
         # The operator has opened one port, for SSH.
         Home-*) inner=10.87.0 forward='tcp dport 2222 dnat' ;;
     esac

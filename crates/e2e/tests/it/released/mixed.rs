@@ -186,6 +186,26 @@ fn managers_are_upgraded_and_downgraded_under_load() {
 }
 
 #[test]
+fn host_that_was_upgraded_before_the_leader_is_the_same_node_when_it_joins_again() {
+    if let Some(why) = missing() {
+        return skip(why);
+    }
+    let Some(old) = released::previous() else { return skip("needs the previous release in SKEP_PREVIOUS") };
+    let bed = Testbed::bare_of(old, 3, |_| Vec::new());
+    bed.form_with_defaults(3);
+    let [host, other, _leader] = order(&bed)[..] else { panic!("three managers") };
+    let (id, second) = (bed.node_id(host), bed.playground.place.address(60));
+    crate::swarm::coexist::on(&bed, host, &format!("ip address add {second}/32 dev lo")).ok();
+    replace_all(&bed, &binary());
+    // The managers learn its addresses together with its key.
+    bed.await_text(other, &format!("skep entry set --floating-address {second} 2>&1; true"), &format!("{host} has it"));
+    bed.sh(host, "skep swarm leave --force").ok();
+    let token = bed.sh(other, "skep swarm join-token -q worker").ok();
+    bed.sh(host, &format!("skep swarm join --advertise-addr eth0 --token {token} {}", bed.address(other))).ok();
+    assert_eq!(bed.sh(host, "skep info -f '{{.Swarm.NodeID}}'").ok(), id);
+}
+
+#[test]
 fn databases_keep_their_rows_through_upgrades_and_a_downgrade() {
     if let Some(why) = missing() {
         return skip(why);

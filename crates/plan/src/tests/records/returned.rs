@@ -44,6 +44,7 @@ fn returned_files_are_preferred_to_a_standby_that_has_not_installed_its_copy() {
         swarm.pass(1);
         swarm.0.node(9, |node| node.description.volumes = Some(NodeVolumes::default()));
         swarm.set(9, "pg", volume);
+        swarm.settle();
         swarm.request(if is_installing { StepRequest::Switch } else { StepRequest::TakeOver }, 3);
         swarm.pass(60);
         assert_eq!(swarm.place(S), if is_installing { other } else { 9 });
