@@ -120,6 +120,8 @@ pub trait MovingVolumes: Send + Sync + 'static {
     async fn call(&self, from: NodeId, call: VolumeCall) -> Result<VolumeAnswer, ControlError>;
     /// True if this host has a part in a standby.
     fn has_standbys(&self) -> bool;
+    /// Sends the last changes to the standbys, after the containers have stopped.
+    async fn hand_over(&self);
     /// Ends all standbys, because this host has left its swarm.
     async fn leave(&self);
 }

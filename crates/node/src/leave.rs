@@ -57,6 +57,8 @@ pub(crate) async fn leave(shared: &Arc<NodeContext>, force: bool) -> Result<(), 
     if view.role == Role::Manager && view.manager.is_some() && !force {
         return Err(refusal(shared));
     }
+    // The files of a clone or of a removed node must not reach a standby.
+    let is_member = slot.is_some() && view.state == LocalState::Active;
     if let Some(r) = slot.take() {
         r.agent.leave().await;
         shared.set_view(|v| v.manager = None);
@@ -70,11 +72,20 @@ pub(crate) async fn leave(shared: &Arc<NodeContext>, force: bool) -> Result<(), 
     // The files are removed first, so that after a crash the host is no longer in a swarm.
     shared.files.wipe().map_err(|e| internal("empty swarm directory", e))?;
     shared.set_view(|v| *v = MembershipView::default());
-    clean_host(shared).await
+    let errors = remove_tasks(shared).await;
+    if let Some(volumes) = shared.executor.volumes().filter(|_volumes| is_member) {
+        volumes.hand_over().await;
+    }
+    remove_networks(shared, errors).await
 }
 
 /// Removes all containers of tasks and the swarm's networks. Continues after errors and returns all of them.
 pub(crate) async fn clean_host(shared: &Arc<NodeContext>) -> Result<(), ControlError> {
+    remove_networks(shared, remove_tasks(shared).await).await
+}
+
+/// Returns the errors.
+async fn remove_tasks(shared: &Arc<NodeContext>) -> Vec<String> {
     let mut stops = tokio::task::JoinSet::new();
     for o in shared.executor.observe().await {
         let executor = shared.executor.clone();
@@ -91,6 +102,11 @@ pub(crate) async fn clean_host(shared: &Arc<NodeContext>) -> Result<(), ControlE
             Err(e) => errors.push(e.to_string()),
         }
     }
+    errors
+}
+
+/// Also ends the standbys. Fails with the earlier `errors`, too.
+async fn remove_networks(shared: &NodeContext, mut errors: Vec<String>) -> Result<(), ControlError> {
     if let Err(e) = shared.executor.set_dataplane(DataPlane::default()).await {
         errors.push(e.to_string());
     }

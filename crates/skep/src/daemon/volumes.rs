@@ -43,6 +43,10 @@ impl MovingVolumes for HostedVolumes {
         !self.0.standbys.is_empty()
     }
 
+    async fn hand_over(&self) {
+        self.0.standbys.hand_over(false).await;
+    }
+
     async fn leave(&self) {
         self.0.standbys.leave().await;
     }
