@@ -236,6 +236,9 @@ fn managers(seen: &Observations, out: &mut Out) {
     }
 }
 
+/// No network has a smaller MTU than that of old modems.
+const MIN_MTU: u32 = 500;
+
 fn peers(seen: &Observations, out: &mut Out) {
     let ((full, overhead), port) = (seen.mesh, seen.mesh_port);
     let mut good = 0;
@@ -260,6 +263,13 @@ fn peers(seen: &Observations, out: &mut Out) {
                 let text = format!(
                     "{addr} responds, but not to the packets of containers. Allow UDP port {port} between the nodes in the firewalls of \
                      both hosts and of the network"
+                );
+                out.of(peer.node, Severity::Fault, "underlay", text);
+            }
+            (_, Some(Some(size))) if size < full.min(MIN_MTU - overhead) => {
+                let text = format!(
+                    "packets of {full} bytes to {addr} are lost, and only very small ones arrive. Check the firewalls and the MTU of \
+                     the links between the nodes"
                 );
                 out.of(peer.node, Severity::Fault, "underlay", text);
             }
@@ -345,6 +355,7 @@ mod tests {
         one(|l| l.managers[0].2 = Some("timed out".to_owned()), &["10.0.0.1:2377", "timed out"]);
         one(|l| l.peers[1].vxlan = Some(None), &["UDP port 4789", "10.0.0.2"]);
         one(|l| l.peers[1].vxlan = Some(Some(1350)), &["1450", "1350", "1400", "driver.mtu=1400"]);
+        one(|l| l.peers[1].vxlan = Some(Some(64)), &["only very small ones"]);
         let gone = |l: &mut Observations| {
             l.peers[1].silent = Some("no route".to_owned());
             l.peers[1].vxlan = Some(None);

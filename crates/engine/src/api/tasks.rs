@@ -77,7 +77,7 @@ impl TaskEngine for LocalObjects {
             architecture: facts.architecture,
             nano_cpus: facts.cpus * 1_000_000_000,
             memory: facts.memory,
-            warning: self.0.damage().join("; "),
+            warning: self.0.damage().into_iter().chain(self.0.net.firewall_fault()).collect::<Vec<_>>().join("; "),
             plugins: own.chain(plugins).chain(runtimes).chain(self.0.config.defaults.host_programs.drivers()).collect(),
             ..NodeDescription::default()
         }

@@ -28,7 +28,7 @@ const CONFIRM: Duration = Duration::from_millis(500);
 /// Maximum number of simultaneous connection attempts.
 const AT_ONCE: usize = 32;
 /// Payload sizes to test if the full size fails: those of common underlay MTUs, minus the overhead of VXLAN.
-const SIZES: [u32; 9] = [8950, 1450, 1442, 1430, 1400, 1350, 1330, 1230, 64];
+const SIZES: [u32; 12] = [8950, 1450, 1442, 1430, 1400, 1350, 1330, 1230, 1170, 1000, 460, 64];
 /// Default port of managers.
 const MANAGER_PORT: u16 = 2377;
 /// Max wait for a change in progress. Operators run the doctor when something hangs.
@@ -100,11 +100,7 @@ impl NetworkManager {
                 seen.peers = peers(&*host, instance, member);
                 tunnels(&*host, &mut seen);
             }
-            seen.firewall = firewall?;
-            let packets: Vec<_> = seen.firewall.needs.iter().map(|need| need.packet.clone()).collect();
-            for (need, obstacles) in seen.firewall.needs.iter_mut().zip(host.trace(&packets)?) {
-                need.obstacles = obstacles;
-            }
+            seen.firewall = trace(&*host, firewall?)?;
             Ok(findings(&seen))
         });
         out.findings = match asked.await {
@@ -130,7 +126,7 @@ impl Core {
     }
 
     /// Chooses the packets to trace through the host's firewall. Only a manager has a `manager_port`.
-    fn firewall_check(&self, manager_port: Option<u16>) -> Result<FirewallCheck, NetError> {
+    pub(super) fn firewall_check(&self, manager_port: Option<u16>) -> Result<FirewallCheck, NetError> {
         let found = self.host.found(&Ns::Host)?;
         let own =
             self.member.as_ref().and_then(|member| found.addresses.iter().find(|address| address.net.addr == member.addr));
@@ -192,6 +188,15 @@ impl Core {
         }
         (out, wrong)
     }
+}
+
+/// Sends the packets of a check through the host's firewall.
+pub(super) fn trace(host: &dyn NetHost, mut check: FirewallCheck) -> Result<FirewallCheck, NetError> {
+    let packets: Vec<_> = check.needs.iter().map(|need| need.packet.clone()).collect();
+    for (need, obstacles) in check.needs.iter_mut().zip(host.trace(&packets)?) {
+        need.obstacles = obstacles;
+    }
+    Ok(check)
 }
 
 fn connects(addr: SocketAddr) -> Option<String> {

@@ -33,9 +33,26 @@ const SYSCTLS: u32 = 10;
 const PER_NEIGHBOUR: Duration = Duration::from_millis(5);
 /// Minimum pause between checks when another program changes rules continuously.
 const REST: Duration = Duration::from_millis(50);
+/// Time between two checks of the firewall after another program has changed rules, and otherwise. The needs of the node change, too.
+const FIREWALL: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(30)];
+
+/// The traffic of this node that the host's firewall drops, as a text for users.
+pub(super) type FirewallFault = Arc<Mutex<Option<String>>>;
+
+/// Traces the traffic of a node without the lock.
+fn check_firewall(core: &Mutex<Core>) -> Result<Option<String>, NetError> {
+    let (host, check) = {
+        let core = lock(core);
+        if core.member.is_none() {
+            return Ok(None);
+        }
+        (Arc::clone(&core.host), core.firewall_check(None)?)
+    };
+    Ok(super::doctor::trace(&*host, check)?.node_fault())
+}
 
 /// Starts the guard thread, which ends with the network manager. It blocks in the kernel, so it needs its own thread.
-pub(super) fn start(core: Weak<Mutex<Core>>, host: &Arc<dyn NetHost>) {
+pub(super) fn start(core: Weak<Mutex<Core>>, host: &Arc<dyn NetHost>, fault: FirewallFault) {
     let watch = host.watch().inspect_err(|e| {
         tracing::warn!(error = e as &dyn std::error::Error, "network guard: cannot watch nftables; polling instead");
     });
@@ -43,9 +60,17 @@ pub(super) fn start(core: Weak<Mutex<Core>>, host: &Arc<dyn NetHost>) {
     let started = thread::Builder::new().name("skep-guard".to_owned()).spawn(move || {
         let (mut outer, mut inner, mut other, mut turns) = (None, None, None, 0u32);
         let mut is_disconnected = false;
+        let (mut traced, mut has_new_rules) = (Instant::now(), true);
         while core.strong_count() > 0 {
             let changed = turn(&mut watch);
             let Some(core) = core.upgrade() else { return };
+            has_new_rules |= changed;
+            if traced.elapsed() >= FIREWALL[usize::from(!has_new_rules)] {
+                (traced, has_new_rules) = (Instant::now(), false);
+                // The doctor reports rules that cannot be read.
+                let found = check_firewall(&core).unwrap_or_default();
+                *lock(&fault) = found;
+            }
             let look = |ns: &Ns, sysctls| lock(&core).check(ns, sysctls);
             if changed || turns == 0 {
                 let done = lock(&core).connect_docker_user();

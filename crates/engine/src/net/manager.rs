@@ -45,6 +45,7 @@ pub struct NetworkManager {
     /// Differences from the usual setup that users should know about.
     warnings: Vec<String>,
     blocked_port: Arc<BlockedPort>,
+    firewall_fault: super::guard::FirewallFault,
     /// Number of repairs after changes by other programs.
     repairs: Arc<AtomicU64>,
     /// Addresses that `host-gateway` stands for.
@@ -92,7 +93,8 @@ impl NetworkManager {
             )
         };
         tokio::spawn(catch_up(Arc::downgrade(&core), failed));
-        super::guard::start(Arc::downgrade(&core), &host);
+        let firewall_fault = super::guard::FirewallFault::default();
+        super::guard::start(Arc::downgrade(&core), &host, Arc::clone(&firewall_fault));
         let planes = watch::channel(0).0;
         let connections = ConnectionCounts::default();
         Ok(Self {
@@ -103,6 +105,7 @@ impl NetworkManager {
             connections,
             warnings,
             blocked_port,
+            firewall_fault,
             repairs,
             host_gateways,
             default_bridge,
@@ -150,6 +153,11 @@ impl NetworkManager {
     #[must_use]
     pub fn repairs(&self) -> u64 {
         self.repairs.load(Ordering::Relaxed)
+    }
+
+    /// Describes the traffic of this node that the host's firewall drops.
+    pub(crate) fn firewall_fault(&self) -> Option<String> {
+        lock(&self.firewall_fault).clone()
     }
 
     /// Warnings for `docker info`.

@@ -108,6 +108,13 @@ pub struct Obstacle {
     pub is_certain: bool,
 }
 
+impl Obstacle {
+    /// Returns the chain with the rule if it is one for administrators. These come before the rules that the commands add.
+    fn own_chain(&self) -> Option<&str> {
+        self.rule_in.as_deref().filter(|chain| *chain == "DOCKER-USER" || chain.contains("-user-"))
+    }
+}
+
 /// A kind of traffic that the firewall must accept.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NeededTraffic {
@@ -273,14 +280,26 @@ impl FirewallCheck {
         }
     }
 
+    /// Describes the dropped traffic that a node needs, and that no probe shows. Rules that may be intended do not count: those in the
+    /// chains for administrators, and those against clients of published ports.
+    #[must_use]
+    pub fn node_fault(&self) -> Option<String> {
+        let is_fault = |need: &&NeededTraffic| {
+            need.is_used
+                && !matches!(need.opening, Opening::Published(_) | Opening::Port { protocol: Protocol::Udp, .. })
+                && need.obstacles.iter().any(|obstacle| obstacle.is_certain && obstacle.own_chain().is_none())
+        };
+        let mut blocked = self.needs.iter().filter(is_fault).map(|need| &need.opening).peekable();
+        blocked.peek()?;
+        Some(format!("its firewall drops {}: `skep network doctor` prints the commands", commands::describe(blocked)))
+    }
+
     /// Adds the findings: one for each program, and others for the restrictions that an administrator has made.
     pub(super) fn report(&self, out: &mut Out) {
         let mut groups: BTreeMap<_, Vec<(&NeededTraffic, &Obstacle)>> = BTreeMap::new();
         for need in &self.needs {
             for obstacle in &need.obstacles {
-                // These chains come before the rules that the commands add.
-                let own = obstacle.rule_in.as_deref().filter(|chain| *chain == "DOCKER-USER" || chain.contains("-user-"));
-                groups.entry((obstacle.program, own, obstacle.is_certain)).or_default().push((need, obstacle));
+                groups.entry((obstacle.program, obstacle.own_chain(), obstacle.is_certain)).or_default().push((need, obstacle));
             }
         }
         for ((program, own, is_certain), blocked) in groups {
