@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use skep_plan::standby::{StandbyReports, add_ends, advance, is_calm, orders};
+use skep_plan::standby::{StandbyReports, add_ends, advance, is_calm, orders, unanswered};
 use skep_state::{NodeTag, Store, Transaction};
 use skep_types::moving::{VolumeAction, VolumeOrder};
 use skep_types::object::{NodeState, Service};
@@ -29,6 +29,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const URGENT: Duration = Duration::from_millis(200);
 /// Interval for orders and decisions while all standbys are calm and the tables stay the same. In between, nodes only send reports.
 const CALM: Duration = Duration::from_secs(10);
+/// Time without an answer after which a node that is ready is reported. The loss of its host is noticed earlier.
+const UNANSWERED: Duration = Duration::from_secs(10);
 /// A takeover that lasts longer waits for a user.
 pub(crate) const TAKEOVER: Duration = Duration::from_secs(60);
 
@@ -56,6 +58,8 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
     shared.standbys.lock().clear();
     let (mut calls, mut busy) = (FuturesUnordered::new(), BTreeSet::new());
     let mut clients: BTreeMap<NodeId, VolumeClient> = BTreeMap::new();
+    // The time of the first missing answer of each node.
+    let mut silent: BTreeMap<NodeId, Instant> = BTreeMap::new();
     let mut due = Instant::now();
     // The tables of the last orders, and the time until which these are recent.
     let mut ordered = (0, due);
@@ -65,7 +69,7 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
             Some((node, answer)) = calls.next() => {
                 busy.remove(&node);
                 // The other node needs the new step at once.
-                if note(shared, &mut clients, (node, answer)) && decide(shared).await {
+                if note(shared, &mut clients, &mut silent, (node, answer)) && decide(shared).await {
                     due = Instant::now();
                 }
             }
@@ -82,6 +86,7 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
                 ordered = (store.applied(), if busy.is_empty() { due + CALM } else { due });
                 let all = all_orders(shared);
                 clients.retain(|node, _| all.contains_key(node));
+                silent.retain(|node, _| all.contains_key(node));
                 shared.standbys.lock().retain(|node, _| all.contains_key(node));
                 for (node, orders) in all.into_iter().filter(|(node, _)| busy.insert(*node)) {
                     calls.push(ask(shared, node, clients.get(&node).cloned(), Some(orders)));
@@ -93,12 +98,24 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
 }
 
 /// Stores an answer. Returns true if the node requests a step.
-fn note(shared: &Shared, clients: &mut BTreeMap<NodeId, VolumeClient>, (node, answer): Answer) -> bool {
+fn note(
+    shared: &Shared,
+    clients: &mut BTreeMap<NodeId, VolumeClient>,
+    silent: &mut BTreeMap<NodeId, Instant>,
+    (node, answer): Answer,
+) -> bool {
     let Some((client, reports)) = answer else {
         clients.remove(&node);
-        shared.standbys.lock().remove(&node);
+        let store = shared.store();
+        let is_lasting = silent.entry(node).or_insert_with(Instant::now).elapsed() >= shared.pace().stretch(UNANSWERED);
+        if is_lasting && store.node(node).is_some_and(|node| node.state == NodeState::Ready) {
+            shared.standbys.lock().insert(node, unanswered(&store, node));
+        } else {
+            shared.standbys.lock().remove(&node);
+        }
         return false;
     };
+    silent.remove(&node);
     let has_request = reports.iter().any(|report| report.request.is_some());
     clients.insert(node, client);
     shared.standbys.lock().insert(node, reports);

@@ -115,7 +115,30 @@ fn is_leaving(store: &Store, standby: &Standby, primary: &Node) -> bool {
     let ties = volume::tied(store, standby.volumes.iter().cloned());
     let is_drained = primary.spec.availability == Availability::Drain && !is_returning(primary);
     let is_excluded = |user: &User| user.excludes(primary).is_some() && user.tasks(store).any(|task| task.node.is_none());
-    !primary.description.is_outdated() && (is_drained || (ties.fit(node) && ties.users.iter().any(is_excluded)))
+    let is_stranded = |user: &User| {
+        primary.underlay.is_cut_off && !node.underlay.is_cut_off && user.tasks(store).any(|task| !task.networks.is_empty())
+    };
+    let must_leave = |user: &User| is_excluded(user) || is_stranded(user);
+    !primary.description.is_outdated() && (is_drained || (ties.fit(node) && ties.users.iter().any(must_leave)))
+}
+
+/// Returns the reports that stand for those of a node that is ready, but has not answered its orders for some time.
+#[must_use]
+pub fn unanswered(store: &Store, node: NodeId) -> Vec<StandbyReport> {
+    let port = skep_types::gossip::PORT;
+    let error = format!("the leader does not reach its TCP port {port}, which can freeze the task: run skep network doctor");
+    let all = store.with_standbys().flat_map(|service| &service.standbys);
+    let own = all.filter(|standby| [standby.primary, standby.node].contains(&node));
+    own.map(|standby| StandbyReport { id: standby.id, error: Some(error.clone()), ..StandbyReport::default() }).collect()
+}
+
+/// Returns the state of a primary with this report. One that neither its peers nor the leader reach cannot hand over its last changes.
+fn reported_state(store: &Store, standby: &Standby, report: Option<&StandbyReport>, now: Time) -> PrimaryState {
+    let is_cut_off = store.node(standby.primary).is_some_and(|node| node.underlay.is_cut_off);
+    match primary_state(store, standby, now) {
+        PrimaryState::Leaving if is_cut_off && report.is_some_and(|report| report.version == 0) => PrimaryState::Lost,
+        state => state,
+    }
 }
 
 /// Returns the state of a standby's primary.
@@ -216,6 +239,7 @@ fn choose(store: &Store, service: &Service, slot: u64, primary: NodeId) -> Optio
         let load = (store.live_on(service.id, node.id), copies.get(&node.id).copied().unwrap_or(0), store.load(node.id).tasks);
         let is_home = home == Some(node.id) && ties.fit(node);
         (
+            node.underlay.is_cut_off,
             !is_home,
             ends_quorum(store, node),
             !ties.fit(node),
@@ -388,7 +412,7 @@ pub fn advance(
         for old in service.standbys.iter().filter(|standby| !is_obsolete(store, service, standby, now)) {
             let report = |node| reports.get(&node).and_then(|all| all.iter().find(|report| report.id == old.id));
             let facts = StandbyFacts {
-                primary: primary_state(store, old, now),
+                primary: reported_state(store, old, report(old.primary), now),
                 can_run: can_take_over(store, service, old),
                 // A primary without its files has nothing to continue with, so it must not prevent the takeover.
                 of_primary: report(old.primary).filter(|_| !has_lost_files(store, old)),

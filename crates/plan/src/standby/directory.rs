@@ -39,7 +39,7 @@ pub(super) fn home<'a>(store: &'a Store, volumes: &'a [String], primary: NodeId)
         node.directory(name).is_none_or(|directory| is_mounted && (is_small || !directory.is_on_other_disk))
             && !has_unrelated_files(store, node, name)
     };
-    volumes.iter().all(is_ready).then_some(node)
+    (!node.underlay.is_cut_off && volumes.iter().all(is_ready)).then_some(node)
 }
 
 /// True if a task runs with the directory of a volume. It keeps writing to it after a user has renamed it, and no copy has those changes.

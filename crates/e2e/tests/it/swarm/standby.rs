@@ -12,6 +12,7 @@ use skep_e2e::testbed::Testbed;
 use skep_e2e::{Run, that, wait};
 use skep_testkit::{images, skip};
 
+use crate::swarm::coexist::on;
 use crate::swarm::needs;
 
 /// Appends the next number to two volumes. A copy of a single moment has the same numbers in both, or one more in the first.
@@ -255,6 +256,41 @@ fn drain_and_shutdown_hand_over_without_loss() {
     db.stop_daemon(second);
     assert_eq!(db.await_task(first), db.lines(second));
     db.await_why(&format!("from {second}. No changes are missing."));
+}
+
+#[test]
+fn host_that_leaves_the_swarm_hands_over_without_loss() {
+    needs!();
+    let Some(db) = Database::start("1h") else { return skip("needs the static busybox") };
+    let [first, second] = db.await_standby("current");
+    db.await_lines(first, 5);
+    db.sh(first, "skep swarm leave").ok();
+    assert_eq!(db.await_task(second), db.lines(first));
+    db.await_why("No changes are missing.");
+}
+
+#[test]
+fn standby_takes_over_from_a_node_that_others_do_not_reach() {
+    needs!();
+    let Some(db) = Database::start("1h") else { return skip("needs the static busybox") };
+    let [first, second] = db.await_standby("current");
+    let close = |host: &str, port: &str| {
+        let chain = "add chain ip wall in { type filter hook input priority 0 ; }";
+        on(&db, host, &format!("nft add table ip wall ; {chain} ; add rule ip wall in {port} drop")).ok();
+    };
+    close(first, "udp dport 4789");
+    assert_eq!(db.await_task(second), db.lines(first));
+    on(&db, first, "nft delete table ip wall").ok();
+    db.await_text("manager", "skep why", "No problems");
+    assert_eq!(db.await_standby("current"), [second, first]);
+
+    close(second, "tcp dport 7946");
+    db.await_why(&format!("{second}: the leader does not reach its TCP port 7946"));
+    db.await_text("manager", "skep node ls", "its firewall drops TCP 7946");
+    close(second, "tcp sport 7946");
+    close(second, "udp dport 4789");
+    db.await_task(first);
+    wait("the end of the old container", || that(db.containers(second).is_empty(), "it exists"));
 }
 
 #[test]
