@@ -118,7 +118,10 @@ pub(crate) async fn check(State(app): State<ApiState>, body: JsonBody) -> Handle
     let address = Address::parse(&url).map_err(ApiError::invalid)?;
     let node = app.cluster.info().await.node_addr.parse::<IpAddr>();
     let node = node.map_err(|_| ApiError::invalid(format!("check {url}: this host is not in a swarm")))?;
-    let node = other_entry(&app, &address, node).await.unwrap_or(node);
+    // A router that translates the address of this host may not return packets to it.
+    let is_translated = node.is_ipv4() && app.cluster.addresses().iter().all(|(_, own)| *own != node);
+    let own = if is_translated { Ipv4Addr::LOCALHOST.into() } else { node };
+    let node = other_entry(&app, &address, node).await.unwrap_or(own);
     let begin = Instant::now();
     let request = async {
         let result = timeout(REQUEST_LIMIT, address.request(node)).await;

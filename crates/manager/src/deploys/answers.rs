@@ -91,7 +91,10 @@ async fn probe(shared: &Shared, task: TaskId, request: &ProbeRequest) -> Option<
 fn node_for(shared: &Shared, store: &Store, address: &StackAddress) -> Option<Ipv4Addr> {
     let serves =
         |node: &Node| node.state == NodeState::Ready && (matches!(address, StackAddress::Port(_)) || has_entry(store, node));
-    store.node(shared.config.node).into_iter().chain(store.nodes()).find(|node| serves(node))?.addr
+    let others = store.nodes().filter(|node| !node.underlay.is_behind_router);
+    let node = store.node(shared.config.node).into_iter().chain(others).find(|node| serves(node))?;
+    // A router that translates the address of this host may not return packets to it.
+    if node.id == shared.config.node && node.description.network.is_translated { Some(Ipv4Addr::LOCALHOST) } else { node.addr }
 }
 
 async fn visit(shared: &Shared, address: &StackAddress, limit: Duration) -> Answer {
