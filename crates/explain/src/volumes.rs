@@ -151,7 +151,7 @@ pub(crate) fn other_files(service: &Value, tasks: &[&Value], nodes: &[Value], na
         Some([
             format!("  {task_name} runs on {own}. Other files of {} are on {node}, unused since {since}.", volumes.join(", ")),
             format!("    To go back to those: skep volume use {} {node}", volumes.first()?),
-            format!("    To take the present files there: skep volume move {} {node}", volumes.first()?),
+            format!("    To take the present files there: skep volume move --replace {} {node}", volumes.first()?),
         ])
     };
     tasks.iter().filter_map(of).take(MAX_TASKS).flatten().collect()
@@ -300,7 +300,7 @@ mod tests {
         let expected = [
             "  db.1 runs on node1. Other files of pg are on node2, unused since 14:04 UTC.",
             "    To go back to those: skep volume use pg node2",
-            "    To take the present files there: skep volume move pg node2",
+            "    To take the present files there: skep volume move --replace pg node2",
         ];
         assert_eq!(lines(&nodes), expected);
         assert_eq!(lines(&nodes[..1]), [""; 0], "the other node was removed");

@@ -47,7 +47,7 @@ pub(crate) async fn refuse(shared: &Arc<NodeContext>, original: &str) -> Result<
     let mut slot = shared.running.lock().await;
     let Some(running) = slot.as_mut() else { return Ok(()) };
     let refusal = format!(
-        "this machine is a clone: {original} runs as the same node. To make it a new node, run `skep swarm leave --force` and `skep \
+        "this machine is a clone: {original} runs as the same node. To make it a new node, give it its own host name, and run `skep swarm leave --force` and `skep \
          swarm join`. If this is the original, switch off the other machine and run `skep swarm renew`"
     );
     tracing::error!("swarm: {refusal}");

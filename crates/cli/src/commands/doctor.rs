@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use skep_own_api::network::NetworkState;
+use skep_own_api::swarm::{Encryption, Status};
 
 use crate::app::{App, Failure};
 use crate::grammar::{Arity, Command, Matches};
@@ -68,6 +69,7 @@ async fn doctor(app: &App, matches: &Matches) -> Result<u8, Failure> {
         let report = app.unversioned().call("GET", "/skep/v1/network/doctor", None).await?;
         reports.push(NodeReport { name: text(&info["Name"]).to_owned(), report: Ok(report) });
     }
+    reports.extend(pending_encryption(app, &nodes).await);
     if matches.on("json") {
         let one = |s: &NodeReport| (s.name.clone(), s.report.clone().unwrap_or_else(|why| json!({"Error": why})));
         let all: serde_json::Map<String, Value> = reports.iter().map(one).collect();
@@ -78,6 +80,15 @@ async fn doctor(app: &App, matches: &Matches) -> Result<u8, Failure> {
         print(&summary)?;
     }
     Ok(u8::from(faults > 0))
+}
+
+/// Returns the reasons why traffic is not encrypted yet. The checks of the nodes take the present, plain path.
+async fn pending_encryption(app: &App, nodes: &[Value]) -> Option<NodeReport> {
+    let has_problem = |node: &&Value| node["Status"]["State"] == "ready" && node["Status"]["Message"].is_string();
+    let node = nodes.iter().find(has_problem)?;
+    let status: Status = app.unversioned().get_as("/skep/v1/swarm/status").await.ok()?;
+    let why = format!("it has not begun. {}: {}", text(&node["Description"]["Hostname"]), text(&node["Status"]["Message"]));
+    (status.encryption == Some(Encryption::Starting)).then(|| NodeReport { name: "encryption".to_owned(), report: Err(why) })
 }
 
 fn text(v: &Value) -> &str {

@@ -147,10 +147,10 @@ fn request(matches: &Matches) -> Result<EntrySettings, Failure> {
 
 async fn set(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let request = request(matches)?;
-    let status = call(app, Some(&request)).await?;
     if request.floating_address.is_some() || request.address_hook.is_some() {
-        return way_in::await_change(app).await;
+        return way_in::change(app, &request).await;
     }
+    let status = call(app, Some(&request)).await?;
     print(&summary(&request, &status))?;
     Ok(0)
 }

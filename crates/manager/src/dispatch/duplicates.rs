@@ -74,7 +74,7 @@ pub(super) async fn check_session(shared: &Shared, node: &Node, new: &Registrati
         return Err(rpc(Code::Unavailable, format!("{original} still runs as this node")));
     }
     let message = format!(
-        "{}: {} at {source}. To make that machine a new node, run `skep swarm leave --force` and `skep swarm join` on it",
+        "{}: {} at {source}. To make that machine a new node, give it its own host name, and run `skep swarm leave --force` and `skep swarm join` on it",
         Node::CLONED,
         new.description.hostname
     );

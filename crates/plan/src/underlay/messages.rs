@@ -4,7 +4,7 @@ use skep_options::encryption::Encryption;
 use skep_state::Store;
 use skep_types::NodeId;
 use skep_types::object::{Cluster, Node, NodeState};
-use skep_types::underlay::{Nat, TunnelStage};
+use skep_types::underlay::{Nat, TunnelStage, is_public};
 
 use super::can_use_tunnel;
 
@@ -47,6 +47,16 @@ fn new_address(node: &Node) -> Option<String> {
     Some(format!("if its public address is no longer {addr}, run `skep swarm renew --advertise-addr {new}` on it. Otherwise "))
 }
 
+/// A manager in a cloud finds only its private address, which a worker on the Internet cannot use.
+fn private_manager(store: &Store, node: &Node) -> Option<String> {
+    node.underlay.seen_at.filter(|source| is_public(*source))?;
+    let mut silent = node.description.reach.silent.iter().filter_map(|id| store.node(*id));
+    let name = silent.find(|peer| peer.manager.is_some() && peer.addr.is_some_and(|addr| !is_public(addr)))?.name();
+    Some(format!(
+        "{name} advertises a private address: run `skep swarm renew --advertise-addr PUBLIC-ADDRESS` on it. Otherwise "
+    ))
+}
+
 /// Returns the problem of a node that is ready.
 #[must_use]
 pub fn problem(store: &Store, node: &Node) -> Option<String> {
@@ -59,11 +69,21 @@ pub fn problem(store: &Store, node: &Node) -> Option<String> {
         return cluster.tunnel.is_needed.then_some(text);
     }
     if let Some(peers) = named(store, &reach.silent) {
-        let remedy = new_address(node).unwrap_or_default() + &remedy(cluster, node);
+        let remedy = private_manager(store, node).or_else(|| new_address(node)).unwrap_or_default() + &remedy(cluster, node);
         return Some(format!("it exchanges no packets of containers with {peers}: {remedy}"));
     }
     if node.message.starts_with(Node::CLONED) {
         return Some(node.message.clone());
+    }
+    // The tunnel has followed it, as if it were behind a router.
+    if node.description.network.is_translated
+        && node.underlay.is_behind_router
+        && let Some((addr, seen)) = node.addr.zip(node.underlay.seen_at)
+    {
+        return Some(format!(
+            "it advertises {addr}, but connects from {seen}, so it gets no visitors. If that is its public address now, run `skep \
+             swarm renew --advertise-addr {seen}` on it"
+        ));
     }
     let peers = named(store, &reach.closed).filter(|_peers| cluster.tunnel.stage == TunnelStage::Prepared)?;
     Some(format!(

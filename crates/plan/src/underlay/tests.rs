@@ -171,3 +171,15 @@ fn failing_hook_is_one_problem() {
     let problems = crate::alerts::problems(&swarm.0, &Default::default(), Time(1));
     assert!(matches!(&problems[..], [one] if one.text.ends_with("it answered 404")), "{problems:?}");
 }
+
+#[test]
+fn wrong_addresses_in_a_cloud_are_named_with_their_command() {
+    let mut swarm = Swarm::private(2);
+    swarm.edit(2, |node| node.underlay.seen_at = Some([203, 0, 113, 9].into()));
+    swarm.misses(2, &[1]);
+    assert!(swarm.problem(2).contains("n1 advertises a private address"), "{}", swarm.problem(2));
+    swarm.misses(2, &[]);
+    assert_eq!(swarm.problem(2), "");
+    swarm.edit(2, |node| node.description.network.is_translated = true);
+    assert!(swarm.problem(2).contains("swarm renew --advertise-addr 203.0.113.9"), "{}", swarm.problem(2));
+}

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use skep_own_api::entry::EntryView;
+use skep_own_api::entry::{EntrySettings, EntryView};
 
 use crate::app::{App, Failure};
 use crate::output::print;
@@ -31,8 +31,10 @@ pub(super) fn problem(status: &EntryView) -> Option<String> {
     }
 }
 
-/// Waits until new settings have taken effect, and prints the result.
-pub(super) async fn await_change(app: &App) -> Result<u8, Failure> {
+/// Stores new settings, waits until they have taken effect, and prints the result. A floating address that no node takes is undone.
+pub(super) async fn change(app: &App, request: &EntrySettings) -> Result<u8, Failure> {
+    let former = super::call::<EntryView>(app, None).await?.floating_address;
+    super::call::<EntryView>(app, Some(request)).await?;
     let mut why = None;
     for _ in 0..QUERIES {
         let status: EntryView = super::call(app, None).await?;
@@ -52,5 +54,12 @@ pub(super) async fn await_change(app: &App) -> Result<u8, Failure> {
         tokio::time::sleep(PAUSE).await;
     }
     let why = why.unwrap_or_else(|| "The address hook has not been called, because no node accepts visitors.".to_owned());
-    Err(Failure::new(format!("The setting is stored. {why}")))
+    let status: EntryView = super::call(app, None).await?;
+    if status.floating_node.is_some() || status.floating_address.is_none() || status.floating_address == former {
+        return Err(Failure::new(format!("The setting is stored. {why}")));
+    }
+    let undo = EntrySettings { floating_address: Some(former.clone().unwrap_or_default()), ..EntrySettings::default() };
+    super::call::<EntryView>(app, Some(&undo)).await?;
+    let present = former.map_or_else(|| "It is not stored".to_owned(), |addr| format!("The setting is {addr} again"));
+    Err(Failure::new(format!("{why} {present}.")))
 }

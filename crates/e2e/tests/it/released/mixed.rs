@@ -195,13 +195,17 @@ fn host_that_was_upgraded_before_the_leader_is_the_same_node_when_it_joins_again
     bed.form_with_defaults(3);
     let [host, other, _leader] = order(&bed)[..] else { panic!("three managers") };
     let (id, second) = (bed.node_id(host), bed.playground.place.address(60));
-    crate::swarm::coexist::on(&bed, host, &format!("ip address add {second}/32 dev lo")).ok();
+    crate::swarm::coexist::on(&bed, host, &format!("ip address add {second}/24 dev eth0")).ok();
     replace_all(&bed, &binary());
     // The managers learn its addresses together with its key.
-    bed.await_text(other, &format!("skep entry set --floating-address {second} 2>&1; true"), &format!("{host} has it"));
+    wait("the addresses of the host", || {
+        let answer = bed.api(other, "POST", "/skep/v1/entry", Some(&json!({"FloatingAddress": second})));
+        that(answer.as_ref().is_err_and(|error| error.contains(&format!("{host} has it"))), format!("{answer:?}"))
+    });
     bed.sh(host, "skep swarm leave --force").ok();
     let token = bed.sh(other, "skep swarm join-token -q worker").ok();
-    bed.sh(host, &format!("skep swarm join --advertise-addr eth0 --token {token} {}", bed.address(other))).ok();
+    bed.sh(host, &format!("skep swarm join --advertise-addr {} --token {token} {}", bed.address(host), bed.address(other)))
+        .ok();
     assert_eq!(bed.sh(host, "skep info -f '{{.Swarm.NodeID}}'").ok(), id);
 }
 

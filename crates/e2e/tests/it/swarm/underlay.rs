@@ -57,6 +57,13 @@ fn check_everything(bed: &Testbed) {
     serve(bed, "--network back");
     let network = bed.playground.place.network;
     HOSTS.into_iter().filter(|host| !network.is_at_home(bed.host(host))).for_each(|host| await_tasks(&bed.address(host), 3));
+    for host in ["manager", "worker1"] {
+        let request = serde_json::json!({"Url": "http://203.0.113.11:8080"});
+        wait("the check of skep up", || {
+            let answer = bed.api(host, "POST", "/skep/v1/entry/check", Some(&request))?;
+            that(answer["Status"] == 200, answer)
+        });
+    }
     let create = "skep service create -q --network back --stop-grace-period 0s --constraint";
     let program = "test -e /d/file || head -c 3000000 /dev/urandom > /d/file; echo started; exec httpd -f -h /d";
     sh(&format!("{create} node.hostname==worker1 --name db --mount src=data,dst=/d busybox sh -c '{program}'")).ok();
@@ -158,6 +165,7 @@ fn switch_to_encryption_loses_no_request_and_ends_all_plain_traffic() {
     let load = Load::start(&HOSTS.map(|host| bed.address(host)), 8080, 2, Duration::from_millis(10));
     sh("skep swarm update --encryption auto").ok();
     bed.await_text("manager", "skep why", "is not encrypted: allow UDP port 4790");
+    bed.await_text("manager", "skep network doctor", "FAULT  it has not begun");
     on(&bed, "worker2", "nft delete table ip wall").ok();
     bed.await_text("manager", "skep swarm status", ENCRYPTED);
     bed.await_text("manager", "skep exec app cat /sys/class/net/eth0/mtu", "1390");

@@ -29,7 +29,6 @@ fn floating_address_leaves_a_host_that_is_cut_off_or_loses_power() {
     set(&bed.address("worker1")).fails("worker1 has it");
     set("192.0.2.1").fails("it is in no node's subnet");
     set(&bed.playground.place.machine().to_string()).fails("its router has that address");
-    bed.await_text("manager", "skep why", "its router has that address");
     let printer = bed.playground.place.address(60).to_string();
     let mut add = std::process::Command::new("ip");
     assert!(add.args(["address", "add", &printer, "dev", &bed.playground.place.bridge]).status().expect("ip").success());
@@ -38,6 +37,8 @@ fn floating_address_leaves_a_host_that_is_cut_off_or_loses_power() {
     let floating = bed.playground.place.address(50).to_string();
     assert!(set(&floating).ok().contains(&format!("The floating address {floating} is on ")));
     assert!(HOSTS.iter().any(|host| on(&bed, host, "ip address").out.contains(&floating)));
+    set(&printer).fails(&format!("The setting is {floating} again"));
+    bed.await_text("manager", "skep entry ls", &format!("The floating address {floating} is on "));
     let first = await_holder(&bed, &HOSTS, "");
     await_tasks(&floating, 3);
 
