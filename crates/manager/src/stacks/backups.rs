@@ -15,15 +15,25 @@ use crate::shared::Shared;
 
 /// Time for all searches of a plan. The user waits for it, and an object store that fails is tried for longer.
 const SEARCH: Duration = Duration::from_secs(15);
+/// Time in which a node reports files that a command has just restored on it. Only a plan that would be refused waits for it.
+const REPORT: Duration = Duration::from_millis(500);
 
 /// Adds a question for each new volume with backups. `tables` contain the secrets of the plan.
 pub(super) async fn add_questions(shared: &Shared, store: &Store, tables: &Store, plan: &mut StackPlan) {
-    let deadline = Instant::now() + SEARCH;
+    let (reported, deadline) = (Instant::now() + REPORT, Instant::now() + SEARCH);
     for new in new_volumes(store, plan) {
         match find(shared, tables, &new, deadline).await {
-            Ok(found) => plan.questions.extend(found.into_iter().map(|BackupInfo { volume, time, .. }| {
-                (new.service.clone(), Question::HasBackups { volume, to: new.settings.to.clone(), time })
-            })),
+            Ok(found) if found.is_empty() => {}
+            Ok(mut found) => {
+                tokio::time::sleep_until(reported).await;
+                let still_new = new_volumes(&shared.store(), plan);
+                let has_arrived =
+                    |name: &String| new.names.contains(name) && still_new.iter().all(|other| !other.names.contains(name));
+                found.retain(|backup| !has_arrived(&backup.volume));
+                plan.questions.extend(found.into_iter().map(|BackupInfo { volume, time, .. }| {
+                    (new.service.clone(), Question::HasBackups { volume, to: new.settings.to.clone(), time })
+                }));
+            }
             Err(cause) => plan.questions.push((new.service, Question::BackupsUnknown(cause))),
         }
     }
