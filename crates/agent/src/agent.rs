@@ -15,6 +15,7 @@ use skep_types::pace::Pace;
 use skep_types::session::SessionAdvice;
 use skep_types::spec::{Availability, Role};
 use skep_types::sync::lock;
+use skep_types::underlay::Probing;
 use skep_wire::{GossipHandler, Identity};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc, watch};
@@ -266,10 +267,16 @@ impl Agent {
         self.inner.add_manager(addr);
     }
 
-    /// True if another node that this one knows advertises the address.
+    /// True if a peer that is not down advertises the address.
     #[must_use]
-    pub fn has_peer_at(&self, addr: std::net::Ipv4Addr) -> bool {
-        self.plane.applied_plane().borrow().plane.peers.iter().any(|peer| peer.addr == addr)
+    pub fn has_peer_at(&self, addr: Ipv4Addr) -> bool {
+        self.plane
+            .applied_plane()
+            .borrow()
+            .plane
+            .peers
+            .iter()
+            .any(|peer| peer.addr == addr && peer.path.probing != Probing::Down)
     }
 
     /// Reports a problem with the host's address to the managers. An empty text ends it.

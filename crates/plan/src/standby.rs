@@ -135,8 +135,10 @@ pub fn unanswered(store: &Store, node: NodeId) -> Vec<StandbyReport> {
 /// Returns the state of a primary with this report. One that neither its peers nor the leader reach cannot hand over its last changes.
 fn reported_state(store: &Store, standby: &Standby, report: Option<&StandbyReport>, now: Time) -> PrimaryState {
     let is_cut_off = store.node(standby.primary).is_some_and(|node| node.underlay.is_cut_off);
+    // Versions begin with 1, so only `unanswered` and a node that cannot follow its order give none.
+    let is_silent = report.is_some_and(|report| report.version == 0);
     match primary_state(store, standby, now) {
-        PrimaryState::Leaving if is_cut_off && report.is_some_and(|report| report.version == 0) => PrimaryState::Lost,
+        PrimaryState::Leaving if is_cut_off && is_silent => PrimaryState::Lost,
         state => state,
     }
 }

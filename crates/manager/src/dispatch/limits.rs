@@ -73,6 +73,7 @@ pub(super) fn limit_description(description: &mut NodeDescription) {
     });
     description.tls.take_if(|tls| tls.trust_root.len() + tls.issuer_subject.len() + tls.issuer_public_key.len() > MAX_LIST);
     description.ipv6.iter_mut().for_each(|all| all.truncate(MAX_ADDRESSES));
+    description.network.floating.iter_mut().flat_map(|report| &mut report.error).for_each(limit_text);
     description.network.addresses.truncate(MAX_REPORTED);
     description.network.routes.truncate(MAX_REPORTED);
     description.network.addresses.retain(|net| net.prefix <= 32);
