@@ -98,7 +98,8 @@ fn follow_tutorial(network: NetworkKind) {
     if network == NetworkKind::Home {
         // Hosts behind routers are workers, so the swarm needs its first host.
         let position = |text: &str| steps.iter().position(|step| step.command.contains(text)).expect("a step of the tutorial");
-        let (addition, loss) = (position("host add"), position("systemctl stop"));
+        let addition = position("host add");
+        let loss = position("systemctl stop");
         "skep host add root@192.0.2.12:2222 root@192.0.2.13:2222".clone_into(&mut steps[addition].command);
         steps.truncate(loss);
     }

@@ -60,7 +60,8 @@ pub(super) fn start(core: Weak<Mutex<Core>>, host: &Arc<dyn NetHost>, fault: Fir
     let started = thread::Builder::new().name("skep-guard".to_owned()).spawn(move || {
         let (mut outer, mut inner, mut other, mut turns) = (None, None, None, 0u32);
         let mut is_disconnected = false;
-        let (mut traced, mut has_new_rules) = (Instant::now(), true);
+        let mut traced = Instant::now();
+        let mut has_new_rules = true;
         while core.strong_count() > 0 {
             let changed = turn(&mut watch);
             let Some(core) = core.upgrade() else { return };

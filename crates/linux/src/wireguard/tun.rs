@@ -114,7 +114,7 @@ impl TunDevice {
 
     /// Writes waiting packets, as many at once as possible, until the device or all senders are gone.
     async fn write_all(self, mut from: mpsc::Receiver<Packet<Ip>>) {
-        // Those that this kernel has not rejected. Without one, packets are written one by one.
+        // The offsets that this kernel has not rejected. Packets are written one by one if none is left.
         let mut offsets: &[u16] = if self.headers { &OUTER_OFFSETS } else { &[] };
         let mut is_accepted = false;
         let mut batch = Vec::with_capacity(BATCH);

@@ -20,7 +20,8 @@ const REPORT: Duration = Duration::from_millis(500);
 
 /// Adds a question for each new volume with backups. `tables` contain the secrets of the plan.
 pub(super) async fn add_questions(shared: &Shared, store: &Store, tables: &Store, plan: &mut StackPlan) {
-    let (reported, deadline) = (Instant::now() + REPORT, Instant::now() + SEARCH);
+    let reported = Instant::now() + REPORT;
+    let deadline = Instant::now() + SEARCH;
     for new in new_volumes(store, plan) {
         match find(shared, tables, &new, deadline).await {
             Ok(found) if found.is_empty() => {}

@@ -194,7 +194,8 @@ fn host_that_was_upgraded_before_the_leader_is_the_same_node_when_it_joins_again
     let bed = Testbed::bare_of(old, 3, |_| Vec::new());
     bed.form_with_defaults(3);
     let [host, other, _leader] = order(&bed)[..] else { panic!("three managers") };
-    let (id, second) = (bed.node_id(host), bed.playground.place.address(60));
+    let id = bed.node_id(host);
+    let second = bed.playground.place.address(60);
     crate::swarm::coexist::on(&bed, host, &format!("ip address add {second}/24 dev eth0")).ok();
     replace_all(&bed, &binary());
     // The managers learn its addresses together with its key.

@@ -94,7 +94,8 @@ fn check_offload(bed: &Testbed) {
         count("bytes") / count("packets")
     };
     let is_process = on(bed, "worker1", "ip -details link show skwg").ok().contains("tun type tun");
-    let (sent, received) = (mean_size("worker1", "tx"), mean_size("worker2", "rx"));
+    let sent = mean_size("worker1", "tx");
+    let received = mean_size("worker2", "rx");
     assert!(!is_process || sent <= 1500 || received > 1500, "{sent} bytes were sent at once, and {received} received");
 }
 
