@@ -323,7 +323,7 @@ mod tests {
             "https://h/se cret",
             "https://h/\nsecret",
         ] {
-            let error = check_url(url, "it").expect_err(url);
+            let error = check_url(url, "the address for alerts").expect_err(url);
             assert!(!error.contains("secret") && error.starts_with("the address for alerts"), "{error}");
         }
         assert!(check_url(&format!("https://h/{}", "x".repeat(MAX_URL)), "it").is_err());
