@@ -236,7 +236,7 @@ fn managers(seen: &Observations, out: &mut Out) {
     }
 }
 
-/// No network has a smaller MTU than that of old modems.
+/// A smaller result points to a filter rather than to the MTU of a link.
 const MIN_MTU: u32 = 500;
 
 fn peers(seen: &Observations, out: &mut Out) {

@@ -108,7 +108,7 @@ pub(crate) async fn leaves(shared: &Shared, node: NodeId) -> Result<ControlRespo
                 Some(n) if n.description == NodeDescription::default() => removal(store, n, now),
                 found => {
                     let mut t = Transaction::new(now, vec![], vec![]);
-                    // A former node has tried in vain to join again as a manager.
+                    // The host has failed to join again as a manager.
                     if let Some(n) = found.filter(|n| n.role == Role::Manager && n.manager.is_none()) {
                         t.reads.push((ObjectKey::Node(node), n.meta.version));
                         let spec = NodeSpec { role: Role::Worker, ..n.spec.clone() };

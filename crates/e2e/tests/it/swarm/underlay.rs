@@ -85,7 +85,7 @@ fn check_everything(bed: &Testbed) {
     });
 }
 
-/// Checks that a kernel which passes many segments into the tunnel as one packet also gets them so. Single ones are four times slower.
+/// Checks that segments which enter the tunnel as one packet also leave it as one. Writing them one by one is slower.
 fn check_offload(bed: &Testbed) {
     let mean_size = |host: &str, direction: &str| {
         let links: serde_json::Value =
