@@ -59,6 +59,12 @@ pub fn data_dir() -> PathBuf {
     std::env::var_os("TMPDIR").map_or_else(|| "/var/tmp".into(), PathBuf::from)
 }
 
+/// Returns a program of conda-forge, which `cargo xtask test --long` downloads.
+#[must_use]
+pub fn from_conda(name: &str) -> Option<PathBuf> {
+    Some(PathBuf::from(std::env::var_os("SKEP_CONDA")?).join("bin").join(name)).filter(|path| path.exists())
+}
+
 /// Output and exit code of a command.
 #[derive(Debug)]
 pub struct Run {

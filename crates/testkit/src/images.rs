@@ -1,5 +1,6 @@
 //! Images of server software, built from the files of packages that are installed on this machine.
 
+pub mod gitea;
 pub mod wordpress;
 
 use std::path::Path;

@@ -10,6 +10,8 @@ use crate::{cache, clients, packages};
 
 /// The release of nextest that is installed if there is none. The newest one may need a newer compiler.
 const NEXTEST: &str = "cargo-nextest@0.9.143";
+/// Programs of long tests that Debian lacks. Compose is the release whose rules for files Skep follows.
+const CONDA: [&str; 3] = ["docker-compose=5.5", "gitea=1.25", "rclone=1.73"];
 /// Age after which the clients of sid are downloaded again. Its packages change daily.
 const SID_AGE: Duration = Duration::from_secs(24 * 3600);
 
@@ -33,8 +35,12 @@ pub(super) fn provide(workspace: &Workspace, selection: &Selection<'_>) -> Resul
         packages::for_tests()?;
     }
     let mut variables = Vec::new();
-    if selection.is_long && selection.includes("skep-compose") {
-        variables.extend(provide_compose()?.map(|program| ("SKEP_COMPOSE", program.into())));
+    if selection.is_long && packages::program("micromamba").is_some() {
+        let folder = provide_conda()?;
+        if std::env::var_os("SKEP_COMPOSE").is_none() {
+            variables.push(("SKEP_COMPOSE", folder.join("bin/docker-compose").into()));
+        }
+        variables.push(("SKEP_CONDA", folder.into()));
     }
     if !selection.includes(E2E) {
         return Ok(variables);
@@ -62,20 +68,14 @@ pub(super) fn provide(workspace: &Workspace, selection: &Selection<'_>) -> Resul
     Ok(variables)
 }
 
-/// Downloads the release of Docker Compose whose rules for files Skep follows. `None` if the user has named a program, or lacks micromamba.
-fn provide_compose() -> Result<Option<std::path::PathBuf>, String> {
-    if std::env::var_os("SKEP_COMPOSE").is_some() || packages::program("micromamba").is_none() {
-        return Ok(None);
-    }
-    let folder = cache::path("compose")?;
-    let program = folder.join("bin/docker-compose");
-    if !program.exists() {
+/// Downloads the programs of conda-forge, and returns their folder.
+fn provide_conda() -> Result<std::path::PathBuf, String> {
+    let folder = cache::path(&format!("conda-{}", cache::key(CONDA)))?;
+    let done = folder.join("installed");
+    if !done.exists() {
         let mut download = std::process::Command::new("micromamba");
-        call(
-            download
-                .args(["create", "--quiet", "--yes", "--channel", "conda-forge", "docker-compose=5.5", "--prefix"])
-                .arg(folder),
-        )?;
+        call(download.args(["create", "--quiet", "--yes", "--channel", "conda-forge", "--prefix"]).arg(&folder).args(CONDA))?;
+        std::fs::write(&done, "").map_err(|e| format!("write {}: {e}", done.display()))?;
     }
-    Ok(Some(program))
+    Ok(folder)
 }

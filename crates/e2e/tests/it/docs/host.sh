@@ -8,7 +8,8 @@ hostname "$1"
 for at in /sys/fs/cgroup/cgroup.procs /sys/fs/cgroup/*/cgroup.procs; do
     [ ! -e "${at%/*}/init" ] || echo 0 > "${at%/*}/init/cgroup.procs"
 done
-mkdir -p "$own/lib" "$own/source"
+mkdir -p "$own/lib" "$own/source" "$own/srv"
+mount --bind "$own/srv" /srv
 # /var/lib as a whole: a mount on /var/lib/skep would be lost if another program removed that directory.
 mount --bind "$own/lib" /var/lib
 for path in etc usr; do

@@ -1,12 +1,12 @@
 //! A registry with the images that the pages use. The hosts use it as their mirror of Docker Hub.
 
-use skep_e2e::testbed;
+use skep_e2e::{database, testbed};
 use skep_testkit::{images, program};
 
 use super::servers::Testbed;
 
 /// The host that runs the registry.
-const HUB: &str = "hub";
+pub(crate) const HUB: &str = "hub";
 /// Configuration of the registry.
 const CONFIG: &str = "version: 0.1\nstorage: {filesystem: {rootdirectory: /var/lib/registry}}\nhttp: {addr: ':5000'}\n";
 
@@ -16,6 +16,8 @@ fn pack(tag: &str) -> Option<Vec<u8>> {
         "busybox" => images::busybox(),
         "nginx" => images::nginx(tag),
         "mysql" => images::wordpress::mysql(),
+        "postgres" => images::gitea::postgres(&database::programs()?),
+        "gitea" => images::gitea::gitea(&skep_e2e::from_conda("gitea")?),
         "wordpress" => images::wordpress::wordpress(),
         "redis" => Some(images::with_program(images::redis()?, &program("redis-cli")?)),
         other => panic!("no image for {other}"),

@@ -34,6 +34,8 @@ const XTASK: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/../debug/xtask");
 const WORLD: &str = include_str!("world.sh");
 /// Gives a host its own files, then becomes its shell.
 const HOST: &str = include_str!("host.sh");
+/// Ends all processes of a host, and gives it a network without the state of the old one.
+const POWER_OFF: &str = include_str!("power-off.sh");
 /// Programs that the namespaces lack.
 const STAND_INS: [(&str, &str); 4] = [
     ("cargo", include_str!("cargo.sh")),
@@ -163,6 +165,22 @@ impl Testbed {
             token.clone_into(&mut self.token);
         }
         (code, text)
+    }
+
+    /// Simulates a loss of power of a host with a public address. Its next command finds only its files, and no running daemon.
+    pub(crate) fn power_off(&mut self, host: &str) {
+        let (_, namespace) = self.run(host, "stat --dereference --format %i /proc/self/ns/uts");
+        let mut enter = Command::new("nsenter");
+        enter.args(["--target", &self.first.to_string(), "--mount", "--net", "--pid", "bash", "-c", POWER_OFF, "power-off"]);
+        let _ = skep_e2e::Run::of(enter.args([host, namespace.trim()])).ok();
+        self.shells.remove(host).expect("it has just run a command").process.wait().expect("the end of its shell");
+    }
+
+    /// Connects a host without power, and starts its daemon.
+    pub(crate) fn power_on(&mut self, host: &str) {
+        let (code, output) =
+            self.run(host, "ip link set eth0 up && ip route add default via 192.0.2.1 && systemctl start skep");
+        assert_eq!(code, 0, "start {host}: {output}");
     }
 
     /// Runs the commands of the page as a reader types them, and compares their output.

@@ -13,7 +13,7 @@ const LAPTOP: &str = "node1";
 const SERVER: &str = "node2";
 
 /// Starts a certificate authority on the laptop. For its name server, all names lead to the second server.
-const AUTHORITY: &str = r#"
+pub(super) const AUTHORITY: &str = r#"
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout ca.key -out ca.pem -subj /CN=pebble \
     -addext subjectAltName=IP:192.0.2.11 -addext basicConstraints=CA:FALSE
 echo '{"pebble": {"listenAddress": "192.0.2.11:14000", "managementListenAddress": "192.0.2.11:15000", "certificate": "ca.pem",

@@ -1,0 +1,73 @@
+//! Images of Gitea and its database. Like the public images, they set up an empty directory at their first start.
+
+use std::path::Path;
+
+use skep_image::ImageBuilder;
+
+use super::{busybox, with_program};
+use crate::program;
+
+/// Runs a script as the owner of the directory `$1`.
+const AS_NOBODY: &str = r#"#!/bin/sh
+chown nobody "$1" && chmod 700 "$1" && exec start-stop-daemon -S -c nobody -x /bin/sh -n none -- -e /start
+"#;
+
+const POSTGRES_START: &str = r#"
+if [ ! -e "$PGDATA/PG_VERSION" ]; then
+    @BIN@/initdb -A trust -E UTF8 -U "$POSTGRES_USER"
+    echo host all all all trust >> "$PGDATA/pg_hba.conf"
+fi
+exec @BIN@/postgres -h '*' -k /tmp
+"#;
+
+const GITEA_START: &str = r#"
+export HOME=/data USER=nobody GITEA_WORK_DIR=/data
+if [ ! -e /data/is-installed ]; then
+    mkdir -p /data/custom/conf
+    cat > /data/custom/conf/app.ini <<END
+RUN_USER = nobody
+[database]
+DB_TYPE = postgres
+HOST = $DB_HOST
+NAME = postgres
+USER = $DB_USER
+[server]
+DISABLE_SSH = true
+[repository]
+SCRIPT_TYPE = sh
+[security]
+INSTALL_LOCK = true
+PASSWORD_HASH_ALGO = pbkdf2_v1
+[log]
+LEVEL = warn
+END
+    gitea migrate
+    gitea admin user create --admin --username keeper --password "$(cat /run/secrets/password)" --email keeper@example.org
+    touch /data/is-installed
+fi
+exec gitea web
+"#;
+
+fn starting(image: ImageBuilder, directory: &str, script: &str) -> ImageBuilder {
+    let image = image.file("/as-nobody", AS_NOBODY, 0o755).file("/start", script, 0o644);
+    image.user("root").entrypoint(&["/as-nobody", directory]).cmd(&[])
+}
+
+/// Returns an image of the PostgreSQL whose programs are in `bin`, with its data in `/var/lib/postgresql/data`.
+#[must_use]
+pub fn postgres(bin: &Path) -> Option<ImageBuilder> {
+    let data = "/var/lib/postgresql/data";
+    Some(starting(super::postgres(bin)?.env("PGDATA", data), data, &POSTGRES_START.replace("@BIN@", &bin.to_string_lossy())))
+}
+
+/// Returns an image of this program on port 3000, with its data in `/data`. It is configured by `DB_HOST` and `DB_USER`. The user `keeper`
+/// gets the secret `password`. `None` if Git or busybox is not installed.
+#[must_use]
+pub fn gitea(server: &Path) -> Option<ImageBuilder> {
+    let git = program("git")?;
+    let mut image = with_program(with_program(busybox()?, server), &git).link("/bin/gitea", &server.to_string_lossy());
+    for name in ["git-receive-pack", "git-upload-pack"] {
+        image = image.link(&format!("/bin/{name}"), &git.to_string_lossy());
+    }
+    Some(starting(image.link("/usr/bin/env", "/bin/env"), "/data", GITEA_START).expose("3000/tcp"))
+}
