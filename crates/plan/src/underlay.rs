@@ -150,14 +150,19 @@ fn relay(store: &Store, present: Option<NodeId>) -> Option<NodeId> {
     usable.min_by_key(|node| (Some(node.id) != present, node.id)).map(|node| node.id).or(present)
 }
 
-/// Returns the nodes to which visitors should be sent.
+/// Returns the nodes to which visitors should be sent. A fault of the firewall counts only if other nodes have none, because the same rule
+/// on all hosts may be intended.
 pub fn ready_entries<'a>(store: &'a Store, cluster: &'a Cluster) -> impl Iterator<Item = &'a Node> {
-    store.nodes().map(|node| &**node).filter(|node| {
-        node.state == NodeState::Ready
-            && node.wants_visitors()
-            && node.description.entry_error.is_empty()
-            && fits_all(&cluster.entry_nodes, node)
-    })
+    let ready = || {
+        store.nodes().map(|node| &**node).filter(|node| {
+            node.state == NodeState::Ready
+                && node.wants_visitors()
+                && node.description.entry_error.is_empty()
+                && fits_all(&cluster.entry_nodes, node)
+        })
+    };
+    let have_all_faults = ready().all(|node| node.description.has_firewall_fault);
+    ready().filter(move |node| have_all_faults || !node.description.has_firewall_fault)
 }
 
 /// True if a node is on the link of an address.

@@ -213,6 +213,9 @@ pub struct NodeDescription {
     /// Problems with which the node continues: changes that it has not applied, and damaged files. Empty if there are none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub warning: String,
+    /// The host's firewall drops traffic that the node needs. `warning` names it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_firewall_fault: bool,
     /// Problems of the entry for host names, such as `port 443 is in use by nginx (pid 812)`. Empty if there are none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub entry_error: String,

@@ -238,7 +238,7 @@ fn node<'a>(node: &'a Node, managers: &ManagerGroup) -> NodeRow<'a> {
     let since = if node.state_since == Time::default() { node.meta.updated_at } else { node.state_since };
     NodeRow {
         id: node.id,
-        name: node.spec.name.as_deref().unwrap_or(&description.hostname),
+        name: node.name(),
         role: node.role_name(),
         leader: managers.leader == Some(node.id),
         reachable: managers.reachable.get(&node.id).copied().unwrap_or_default(),

@@ -71,13 +71,15 @@ impl TaskEngine for LocalObjects {
         let plugins = self.0.plugins.volume_drivers().into_iter().map(|name| ("Volume".to_owned(), name));
         let runtimes: Vec<_> =
             crate::lock(&self.0.runtimes).others.keys().map(|name| ("Runtime".to_owned(), name.clone())).collect();
+        let firewall_fault = self.0.net.firewall_fault();
         NodeDescription {
             hostname: facts.hostname,
             os: "linux".to_owned(),
             architecture: facts.architecture,
             nano_cpus: facts.cpus * 1_000_000_000,
             memory: facts.memory,
-            warning: self.0.damage().into_iter().chain(self.0.net.firewall_fault()).collect::<Vec<_>>().join("; "),
+            has_firewall_fault: firewall_fault.is_some(),
+            warning: self.0.damage().into_iter().chain(firewall_fault).collect::<Vec<_>>().join("; "),
             plugins: own.chain(plugins).chain(runtimes).chain(self.0.config.defaults.host_programs.drivers()).collect(),
             ..NodeDescription::default()
         }

@@ -95,7 +95,8 @@ pub(super) fn advice(store: &Store, name: &str, found: &Misdirected) -> String {
         let six = node.description.ipv6.iter().flatten().map(|addr| IpAddr::from(*addr));
         node.addr.map(IpAddr::from).into_iter().chain(six).collect()
     };
-    let entries = store.nodes().filter(|node| has_entry(store, node));
+    // Visitors cannot connect to a node behind a router.
+    let entries = store.nodes().filter(|node| has_entry(store, node) && !node.underlay.is_behind_router);
     let own: Vec<String> = entries.filter_map(|node| node.addr).take(MAX_NAMED).map(|addr| addr.to_string()).collect();
     let Some(given) = &found.addresses else {
         return format!("the leader cannot look up {name} ({}): check the name servers in its /etc/resolv.conf", found.reason);

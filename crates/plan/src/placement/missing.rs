@@ -57,7 +57,7 @@ pub(crate) fn missing(store: &Store, task: &Task) -> String {
         if task.pinned { task.node.and_then(|id| store.node(id)).into_iter().collect() } else { store.nodes().collect() };
     let lines = by_reason(nodes.into_iter().map(|node| {
         let reasons = refusal(node).map_or_else(|| group.lacks(store, node), |reason| vec![reason.to_owned()]);
-        (node.spec.name.as_deref().unwrap_or(&node.description.hostname), reasons)
+        (node.name(), reasons)
     }));
     if lines.is_empty() { known() } else { lines.join("; ") }
 }

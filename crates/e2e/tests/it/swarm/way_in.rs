@@ -114,6 +114,13 @@ fn hook_and_health_check_follow_the_nodes_that_accept_visitors() {
     };
     await_call(&HOSTS);
     await_health("worker1", "200");
+    let close = "nft add table ip wall ; add chain ip wall in { type filter hook input priority 0 ; } ; add rule ip wall in tcp dport 80 drop";
+    for (host, published) in [("worker1", &["manager", "worker2"][..]), ("worker2", &["manager"]), ("manager", &HOSTS)] {
+        on(&bed, host, close).ok();
+        await_call(published);
+    }
+    HOSTS.iter().for_each(|host| drop(on(&bed, host, "nft delete table ip wall").ok()));
+    bed.await_text("manager", "skep node ls | grep -c firewall", "0");
     bed.sh("manager", "skep node update --availability drain worker1").ok();
     await_health("worker1", "503");
     await_call(&["manager", "worker2"]);
