@@ -215,15 +215,6 @@ impl Builder {
         check(&settings)
     }
 
-    fn check_names(&self, outputs: &[BuildResultUse]) -> Result<(), BuildFailure> {
-        let Some(rules) = self.rules.get() else { return Ok(()) };
-        let mut names = outputs.iter().flat_map(|output| match output {
-            BuildResultUse::Image { names } => names.as_slice(),
-            BuildResultUse::Files(_) => &[],
-        });
-        names.try_for_each(|name| rules.check_change(name)).map_err(|refusal| BuildFailure::invalid(refusal.message))
-    }
-
     /// Reads the Dockerfile, looks up or pulls the base images, and determines the steps. Runs nothing.
     ///
     /// # Errors
@@ -355,7 +346,6 @@ impl Builder {
         client: Arc<dyn BuildClient>,
         reporter: Reporter,
     ) -> Result<Built, BuildFailure> {
-        self.check_names(&outputs)?;
         let (shared, plan) = (&self.shared, &*planned.0);
         let work = async {
             let all = Runner::new(shared, plan, &client, &reporter).run().await?;

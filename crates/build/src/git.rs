@@ -187,6 +187,7 @@ impl Repository {
             let text = "replacing a Git repository is not supported";
             return Err(BuildFailure::invalid(format!("the source policy replaces {source} by {other}: {text}")));
         }
+        shared.workshop.store.check_server(&address.url).await?;
         let access = GitEnvironment::open(&address, shared, client).await?;
         Ok(Self { address, access })
     }

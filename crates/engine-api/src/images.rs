@@ -62,10 +62,8 @@ pub trait Images: Send + Sync + 'static {
 
 /// Limits for clients that share the images of this host with the services of its swarm. Each method returns the reason of a refusal.
 pub trait ImageRules: Send + Sync + 'static {
-    /// Checks that a name may be given to an image, or that a name or an ID may be removed.
-    fn check_change(&self, reference: &str) -> Result<()>;
-    /// Checks that a name may get the image of its registry.
-    fn check_pull(&self, reference: &str) -> Result<()>;
+    /// Checks that the image with this ID may be removed.
+    fn check_removal(&self, id: &str) -> Result<()>;
     /// Checks the settings for the containers of a build.
     fn check_build(&self, settings: &skep_types::container::HostConfig) -> Result<()>;
 }

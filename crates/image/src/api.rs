@@ -87,18 +87,13 @@ impl LocalImages {
         Self { rules: Some(rules), ..self }
     }
 
-    fn check_change(&self, reference: &str) -> Result<()> {
-        self.rules.as_ref().map_or(Ok(()), |rules| rules.check_change(reference))
-    }
-
-    /// Checks everything that disappears with a reference: one of several tags, or else the image with all its names.
+    /// Checks the removal of an image, unless a reference is only one of its tags.
     fn check_removal(&self, reference: &str, id: &str) -> Result<()> {
-        self.check_change(reference)?;
         let tags = self.store.get(id).map(|image| image.repo_tags).unwrap_or_default();
         if tags.len() > 1 && tags.contains(&familiar(reference)) {
             return Ok(());
         }
-        tags.iter().map(String::as_str).chain([id]).try_for_each(|name| self.check_change(name))
+        self.rules.iter().try_for_each(|rules| rules.check_removal(id))
     }
 
     fn publish(&self, action: &str, id: &str, name: &str) {
@@ -163,14 +158,12 @@ impl Images for LocalImages {
         if is_program(reference) {
             return Ok(self.store.fetch_program(reference).await?);
         }
-        self.check_change(reference)?;
         let id = self.store.fetch_named(reference).await?;
         self.publish("pull", &id, &familiar(reference));
         Ok(id)
     }
 
     async fn tag(&self, source: &str, target: &str) -> Result<()> {
-        self.check_change(target)?;
         self.store.tag(source, target)?;
         self.publish("tag", &self.store.get(source)?.id, &familiar(target));
         Ok(())
@@ -218,7 +211,6 @@ impl Images for LocalImages {
             self.store.fetch_program(&reference).await?;
             return Ok(mpsc::channel(1).1);
         }
-        self.rules.iter().try_for_each(|rules| rules.check_pull(&reference))?;
         let platform = platform_of(&platform)?;
         let name = Reference::parse(&reference).map_err(ImageError::from)?;
         let references = if name.tag.is_none() && name.digest.is_none() {
@@ -279,7 +271,7 @@ impl Images for LocalImages {
     async fn load(&self, archive: Upload, platforms: &[String]) -> Result<mpsc::Receiver<Progress>> {
         let platforms = platforms_of(platforms)?;
         Ok(self.background(|images, sender| async move {
-            for name in images.store.load(archive, platforms, images.rules.clone(), &sender).await? {
+            for name in images.store.load(archive, platforms, &sender).await? {
                 // The ID of sent files gives access to them, and the swarm socket shows these events.
                 if name.split(':').next() != Some(skep_types::image::ImagePin::MOUNTED) {
                     images.publish("load", &images.store.get(&name)?.id, &name);
@@ -323,7 +315,6 @@ impl Images for LocalImages {
     }
 
     async fn complete(&self, config: Vec<u8>, name: &str) -> Result<String> {
-        self.check_change(name)?;
         let tag = name.to_owned();
         let id = self.blocking(move |store| store.complete_image(&config, &tag)).await?;
         self.publish("load", &id, &familiar(name));
@@ -332,7 +323,6 @@ impl Images for LocalImages {
 
     async fn commit(&self, image: NewImage, layer: Archive) -> Result<String> {
         let NewImage { container, config, reference, changes, author, comment } = image;
-        self.check_change(&reference)?;
         let began = Instant::now();
         let tag = if reference.is_empty() { String::new() } else { familiar(&reference) };
         let config = merge_with_container(config, &container.config);
@@ -348,7 +338,6 @@ impl Images for LocalImages {
 
     async fn import(&self, archive: Upload, import: ImportParameters) -> Result<String> {
         let reference = import.reference.clone();
-        self.check_change(&reference)?;
         let id = self.store.import(archive, import).await?;
         self.publish("import", &id, &reference);
         Ok(id)

@@ -13,7 +13,7 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use skep_archive::{ArchiveReader, Compression, decompress};
 use skep_dockerfile::{Platform, or_default};
-use skep_engine_api::{ImageRules, TransferPool};
+use skep_engine_api::TransferPool;
 use skep_types::host::Progress;
 use skep_types::reference::{Reference, valid_digest};
 use tokio::io::{AsyncRead, ReadBuf};
@@ -27,7 +27,7 @@ use crate::config::{
 use crate::error::{ImageError, Result};
 use crate::intake::{Intake, ReceivedBlob};
 use crate::layers::read_bounded;
-use crate::layout::{is_selected, name_of};
+use crate::layout::is_selected;
 use crate::store::ImageStore;
 
 /// Max memory in bytes for the list of an archive's files: enough for about 100,000 files, or a thousand images.
@@ -116,12 +116,11 @@ impl ImageStore {
         self: &'a Arc<Self>,
         archive: Pin<Box<dyn AsyncRead + Send>>,
         platforms: Vec<Platform>,
-        rules: Option<Arc<dyn ImageRules>>,
         progress: &'a mpsc::Sender<Progress>,
     ) -> BoxFuture<'a, Result<Vec<String>>> {
         Box::pin(async move {
             let (store, archive) = (self.clone(), Blocking::new(archive));
-            let loaded = TransferPool::ImageIn.spawn(move || store.load_for(archive, &platforms, rules.as_deref())).await;
+            let loaded = TransferPool::ImageIn.spawn(move || store.load_for(archive, &platforms)).await;
             let names = loaded.map_err(|e| ImageError::io("load", "archive", io::Error::other(e)))??;
             for name in &names {
                 let what = if name.starts_with("sha256:") { "Loaded image ID: " } else { "Loaded image: " };
@@ -138,39 +137,23 @@ impl ImageStore {
     /// # Errors
     /// As for [`ImageStore::load`].
     pub fn load_from(self: &Arc<Self>, archive: impl Read + Send) -> Result<Vec<String>> {
-        self.load_for(archive, &[], None)
+        self.load_for(archive, &[])
     }
 
-    pub(crate) fn load_for(
-        self: &Arc<Self>,
-        archive: impl Read + Send,
-        platforms: &[Platform],
-        rules: Option<&dyn ImageRules>,
-    ) -> Result<Vec<String>> {
+    pub(crate) fn load_for(self: &Arc<Self>, archive: impl Read + Send, platforms: &[Platform]) -> Result<Vec<String>> {
         let lease = Arc::new(self.lease());
-        let loaded = self.load_all(archive, platforms, rules, &lease);
+        let loaded = self.load_all(archive, platforms, &lease);
         // Deletes the files that belong to no image.
         Lease::end_shared(lease);
         loaded
     }
 
-    fn load_all(
-        &self,
-        archive: impl Read + Send,
-        platforms: &[Platform],
-        rules: Option<&dyn ImageRules>,
-        lease: &Arc<Lease>,
-    ) -> Result<Vec<String>> {
+    fn load_all(&self, archive: impl Read + Send, platforms: &[Platform], lease: &Arc<Lease>) -> Result<Vec<String>> {
         let contents = self.store_files(archive, lease)?;
         let has = |path: &str| contents.0.contains_key(path);
         let saved: Vec<SavedImage> =
             if has("manifest.json") { self.parse(&contents, "manifest.json", lease)? } else { Vec::new() };
         let layout: Option<Index> = if has("index.json") { Some(self.parse(&contents, "index.json", lease)?) } else { None };
-        if let Some(rules) = rules {
-            let of_layout = layout.iter().flat_map(|layout| &layout.manifests).filter_map(name_of).map(|name| name.to_string());
-            let mut all = saved.iter().flat_map(|image| image.repo_tags.iter().flatten().cloned()).chain(of_layout);
-            all.try_for_each(|name| rules.check_change(&name)).map_err(|refusal| ImageError::Rejected(refusal.message))?;
-        }
         let mut names = Vec::new();
         match layout {
             Some(layout) if saved.is_empty() || self.is_complete(&layout, &saved) => {

@@ -146,6 +146,10 @@ impl Cache {
 }
 
 impl ImageStore {
+    fn stored_key(&self, key: &str) -> String {
+        self.owner.as_ref().map_or_else(|| key.to_owned(), |owner| owner.cache_key(key))
+    }
+
     /// Writes the times at which results were used to the index, if there are new ones. Blocks until this is done.
     ///
     /// # Errors
@@ -157,6 +161,7 @@ impl ImageStore {
     /// Returns the cached result of a step, and counts the use. Blocks while another call writes the index.
     #[must_use]
     pub fn cache_get(self: &Arc<Self>, key: &str) -> Option<ImageLayer> {
+        let key = &self.stored_key(key);
         let entry = lock(&self.cache.entries).get(key).cloned()?;
         let lease = self.lease();
         lease.hold(&entry.blob);
@@ -186,7 +191,7 @@ impl ImageStore {
             boot: if lock(&self.fresh).contains(&layer.diff_id) { self.boot.clone() } else { String::new() },
         };
         let dropped = self.cache.change(|entries| {
-            let mut dropped = Vec::from_iter(entries.insert(key.to_owned(), entry));
+            let mut dropped = Vec::from_iter(entries.insert(self.stored_key(key), entry));
             while entries.len() > MAX_RESULTS {
                 let oldest = entries.iter().min_by_key(|(_, entry)| entry.last_used).map(|(key, _)| key.clone());
                 dropped.extend(oldest.and_then(|key| entries.remove(&key)));
@@ -197,11 +202,13 @@ impl ImageStore {
         Ok(())
     }
 
-    /// Returns all cached results, most recently used first.
+    /// Returns the cached results, most recently used first. The administrator gets those of all owners.
     #[must_use]
     pub fn cache_usage(&self) -> Vec<CachedResult> {
-        let entries = lock(&self.cache.entries).clone();
-        let index = self.index();
+        let mut entries = lock(&self.cache.entries).clone();
+        let end = self.stored_key("");
+        entries.retain(|key, _| key.ends_with(&end));
+        let index = self.stored_index();
         let (images, leases) = (index.layers(), lock(&self.leases).clone());
         let result = |(key, entry): (String, CacheEntry)| CachedResult {
             key,

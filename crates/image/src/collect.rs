@@ -151,7 +151,7 @@ impl ImageStore {
         }
         // New leases wait until everything is renamed. They then see what is left.
         let leases = lock(&self.leases);
-        let (index, (cached_blobs, cached_layers)) = (self.index(), self.cache.content());
+        let (index, (cached_blobs, cached_layers)) = (self.stored_index(), self.cache.content());
         let (blobs, unpacked) = (index.blobs(), index.layers());
         for digest in candidates.iter().filter(|digest| !leases.contains_key(*digest)) {
             if !blobs.contains(digest.as_str()) && !cached_blobs.contains(digest) {

@@ -56,7 +56,7 @@ impl ImageStore {
     /// Returns the image with compressed layers. An image that a registry already has stays as it is, because another manifest
     /// has another digest.
     pub(crate) fn compressed(&self, id: &str, image: StoredImage, lease: &Lease) -> Result<StoredImage> {
-        if self.index().digests.keys().any(|name| name.ends_with(&image.manifest)) {
+        if self.stored_index().digests.keys().any(|name| name.ends_with(&image.manifest)) {
             return Ok(image);
         }
         let mut manifest: ImageManifest =

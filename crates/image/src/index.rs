@@ -63,6 +63,9 @@ pub(crate) struct Index {
     /// Time at which each image last got a name, by ID.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) tagged_at: BTreeMap<String, Time>,
+    /// Names of the administrator that another owner has removed from its view: the ID of the image, by the name with the owner's prefix.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) hidden: BTreeMap<String, String>,
     /// Content that may be lost if the host loses power.
     #[serde(default, skip_serializing_if = "Unsynced::is_empty")]
     pub(crate) unsynced: Unsynced,
@@ -259,6 +262,11 @@ impl Index {
         // Containers need only the unpacked layers, unless these are damaged.
         out.extend(self.removed.values().flat_map(|i| &i.layers).map(|l| l.blob.as_str()));
         out
+    }
+
+    /// True if an image has this blob as the layer with this uncompressed digest.
+    pub(crate) fn has_layer(&self, blob: &str, diff_id: &str) -> bool {
+        self.images.values().flat_map(|image| &image.layers).any(|layer| layer.blob == blob && layer.diff_id == diff_id)
     }
 
     /// Returns the digests of all unpacked layers in use.

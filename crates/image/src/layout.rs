@@ -26,7 +26,7 @@ fn blob_path(digest: &str) -> String {
 }
 
 /// Returns the name of an entry.
-pub(crate) fn name_of(entry: &Descriptor) -> Option<Reference> {
+fn name_of(entry: &Descriptor) -> Option<Reference> {
     let text = [FULL_NAME, REF_NAME].iter().find_map(|key| entry.annotations.get(*key))?;
     Reference::parse(text).ok().map(Reference::with_default_tag)
 }
@@ -275,7 +275,7 @@ mod tests {
             let parse = |all: &[&str]| all.iter().map(|platform| parse_platform(platform).expect("valid")).collect::<Vec<_>>();
             let (mut archive, there) = (Vec::new(), open(to));
             here.save_for(&["app".to_owned()], &parse(saved), &mut archive).expect("saved");
-            let names = there.load_for(archive.as_slice(), &parse(loaded), None).expect("loaded");
+            let names = there.load_for(archive.as_slice(), &parse(loaded)).expect("loaded");
             assert_eq!(names, ["app:1"], "{to}");
             let found = there.index().tagged("docker.io/library/app:1");
             (there, found.into_iter().collect::<BTreeSet<_>>())

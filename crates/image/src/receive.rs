@@ -261,9 +261,7 @@ impl Fetch<'_> {
             // Does nothing if the layer was unpacked on the way, or before.
             store.layers.add(&store.blobs, &blob, Some(&expected), &lease)?;
             // `save`, `push` and other nodes get the blob, so it must have the content of the layer that is here.
-            let index = store.index();
-            let is_known =
-                index.images.values().flat_map(|image| &image.layers).any(|l| l.blob == blob && l.diff_id == expected);
+            let is_known = store.stored_index().has_layer(&blob, &expected);
             if was_unpacked && !is_known { LayerStore::check(&store.blobs, &blob, &expected) } else { Ok(()) }
         };
         let unpacked = tokio::task::spawn_blocking(unpack).await;

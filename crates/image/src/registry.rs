@@ -15,6 +15,7 @@ mod download;
 mod fetch;
 mod login;
 mod manifest;
+mod outside;
 mod pull;
 mod push;
 #[cfg(test)]

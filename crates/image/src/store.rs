@@ -23,6 +23,7 @@ use crate::durable::boot;
 use crate::error::{ImageError, Result};
 use crate::index::{Index, LayerDigests, StoredImage, familiar_full, full_tag};
 use crate::layers::LayerStore;
+use crate::owner::ImageOwner;
 use crate::platform::is_native;
 use crate::registry::{Clients, RegistryOptions, Uploads};
 use crate::resolve::ResolvedImages;
@@ -32,15 +33,33 @@ use skep_types::reference::Reference;
 /// Names that cannot be repositories, because `sha256:abc` would be both a tag and the start of an ID.
 const DIGEST_ALGORITHMS: [&str; 3] = ["sha256", "sha384", "sha512"];
 
-/// Images of one host.
+/// Images of one host, as the administrator or another owner sees them.
 #[derive(Debug)]
 pub struct ImageStore {
+    content: Arc<StoreContent>,
+    /// `None` for the administrator.
+    pub(crate) owner: Option<ImageOwner>,
+    /// The stored index, and the view that the owner has of it.
+    view: Mutex<Option<(Arc<Index>, Arc<Index>)>>,
+}
+
+impl std::ops::Deref for ImageStore {
+    type Target = StoreContent;
+
+    fn deref(&self) -> &StoreContent {
+        &self.content
+    }
+}
+
+/// The part of a store that all owners share.
+#[derive(Debug)]
+pub struct StoreContent {
     pub(crate) blobs: Blobs,
     pub(crate) layers: LayerStore,
     options: Mutex<Arc<RegistryOptions>>,
     pub(crate) root: PathBuf,
     /// For threads that outlive a call.
-    pub(crate) me: Weak<Self>,
+    pub(crate) me: Weak<ImageStore>,
     pub(crate) cache: Cache,
     /// Content that running operations use.
     pub(crate) leases: Leases,
@@ -112,7 +131,7 @@ impl ImageStore {
         let index = Mutex::new(Arc::new(known));
         let options = Mutex::new(Arc::new(options));
         let cache = Cache::open(&root, &boot);
-        let store = Arc::new_cyclic(|me| Self {
+        let content = |me: &Weak<Self>| StoreContent {
             blobs,
             layers,
             options,
@@ -134,7 +153,8 @@ impl ImageStore {
             uploads: Uploads::default(),
             sharing: Sharing::default(),
             clients: Mutex::default(),
-        });
+        };
+        let store = Arc::new_cyclic(|me| Self { content: Arc::new(content(me)), owner: None, view: Mutex::default() });
         if is_damaged {
             store.rebuild_index()?;
         }
@@ -143,6 +163,12 @@ impl ImageStore {
         store.collect()?;
         store.delete_abandoned_layers(SystemTime::now());
         Ok(store)
+    }
+
+    /// Returns the same images for another owner, whose names and cached steps mean nothing to others.
+    #[must_use]
+    pub fn for_owner(&self, owner: ImageOwner) -> Arc<Self> {
+        Arc::new(Self { content: Arc::clone(&self.content), owner: Some(owner), view: Mutex::default() })
     }
 
     /// Changes the options for registries. Operations that have already started keep the old ones.
@@ -164,17 +190,31 @@ impl ImageStore {
         }
     }
 
-    /// Returns the current index.
-    pub(crate) fn index(&self) -> Arc<Index> {
+    /// Returns the current index with the images and names of all owners.
+    pub(crate) fn stored_index(&self) -> Arc<Index> {
         Arc::clone(&lock(&self.index))
+    }
+
+    /// Returns the current index, as the owner sees it.
+    pub(crate) fn index(&self) -> Arc<Index> {
+        let stored = self.stored_index();
+        let Some(owner) = &self.owner else { return stored };
+        let mut view = lock(&self.view);
+        view.take_if(|(known, _)| !Arc::ptr_eq(known, &stored));
+        Arc::clone(&view.get_or_insert_with(|| (Arc::clone(&stored), Arc::new(owner.view(&stored)))).1)
     }
 
     /// Changes the index, first on disk and then in memory.
     pub(crate) fn change<T>(&self, work: impl FnOnce(&mut Index) -> Result<T>) -> Result<T> {
         let _turn = lock(&self.changing);
-        let current = self.index();
-        let mut next = Index::clone(&current);
+        let current = self.stored_index();
+        let seen = self.index();
+        let mut next = Index::clone(&seen);
         let out = work(&mut next)?;
+        if let Some(owner) = &self.owner {
+            next = owner.merge(&current, &seen, next);
+        }
+        next.drop_outdated_hiding();
         next.unsynced = self.unsynced();
         next.unpublished.retain(|full| next.digests.contains_key(full));
         if next != *current {

@@ -7,7 +7,7 @@ pub(crate) use skep_types::container::TASK_LABEL;
 use skep_types::container::{ContainerConfig, CreateContainer, FileMount, HostConfig, NetworkJoin, PortMap};
 use skep_types::control::Assignment;
 use skep_types::health::BUSY_LABEL;
-use skep_types::spec::{ContainerSpec, PublishMode, Resources, Seccomp};
+use skep_types::spec::{ContainerSpec, PublishMode};
 
 /// Returns the container of a task. `c` is its spec with expanded placeholders.
 pub(crate) fn request(assignment: &Assignment, c: &ContainerSpec) -> CreateContainer {
@@ -54,19 +54,16 @@ pub(crate) fn request(assignment: &Assignment, c: &ContainerSpec) -> CreateConta
     let seconds = |d: Duration| i64::try_from(d.as_secs()).unwrap_or(i64::MAX);
     // As in Docker, a task without networks and published ports uses the default bridge.
     let lone = networks.is_empty() && ingress_address.is_none();
-    let mut settings = c.settings.as_deref().cloned().unwrap_or_default();
-    if settings.host.sharing.userns.is_empty() {
-        spec.userns_mode().clone_into(&mut settings.host.sharing.userns);
+    let mut host = HostConfig { ports: host_ports.collect(), ..spec.host_config(c) };
+    if host.sharing.userns.is_empty() {
+        spec.userns_mode().clone_into(&mut host.sharing.userns);
     }
-    if c.no_apparmor && settings.host.runtime.apparmor.is_empty() {
-        "unconfined".clone_into(&mut settings.host.runtime.apparmor);
+    crate::lenders::resolve(task, &mut host);
+    if lone && host.network_mode.is_empty() {
+        "bridge".clone_into(&mut host.network_mode);
+    } else if !lone && spec.networks.iter().all(|network| network.target.predefined_name().is_none()) {
+        host.network_mode.clear();
     }
-    crate::lenders::resolve(task, &mut settings.host);
-    let default = if settings.host.network_mode.is_empty() { "bridge" } else { &settings.host.network_mode };
-    let own = spec.networks.iter().find_map(|n| n.target.predefined_name()).or(lone.then_some(default));
-    // Security options take precedence over the same settings in `Privileges`.
-    let seccomp = if settings.host.seccomp == Seccomp::Default { &c.seccomp } else { &settings.host.seccomp };
-    let selinux = c.selinux.iter().flat_map(|s| s.options()).chain(settings.host.selinux.iter().cloned());
     let options = driver_opts(NetworkId::BRIDGE);
     if !options.is_empty() {
         networks.insert(0, NetworkJoin { network: "bridge".to_owned(), driver_opts: options, ..NetworkJoin::default() });
@@ -81,7 +78,7 @@ pub(crate) fn request(assignment: &Assignment, c: &ContainerSpec) -> CreateConta
             working_dir: c.dir.clone(),
             user: c.user.clone(),
             hostname: c.hostname.clone(),
-            domainname: settings.domainname,
+            domainname: c.settings.as_ref().map(|settings| settings.domainname.clone()).unwrap_or_default(),
             tty: c.tty,
             open_stdin: c.open_stdin,
             labels,
@@ -90,34 +87,7 @@ pub(crate) fn request(assignment: &Assignment, c: &ContainerSpec) -> CreateConta
             health: c.health.clone(),
             ..ContainerConfig::default()
         },
-        host: HostConfig {
-            mounts: c.mounts.clone(),
-            network_mode: own.unwrap_or_default().to_owned(),
-            ports: host_ports.collect(),
-            memory: spec.resources.limit_memory,
-            memory_swap: memory_swap(&spec.resources),
-            memory_swappiness: spec.resources.swappiness,
-            nano_cpus: spec.resources.limit_nano_cpus,
-            pids_limit: spec.resources.limit_pids,
-            readonly_rootfs: c.read_only,
-            log_driver: spec.log_driver.clone().unwrap_or_default(),
-            log_opts: spec.log_options.clone(),
-            groups: c.groups.clone(),
-            dns: c.dns.nameservers.clone(),
-            dns_search: c.dns.search.clone(),
-            dns_options: c.dns.options.clone(),
-            sysctls: c.sysctls.clone(),
-            cap_add: c.cap_add.clone(),
-            cap_drop: c.cap_drop.clone(),
-            ulimits: c.ulimits.clone(),
-            oom_score_adj: c.oom_score_adj,
-            no_new_privileges: settings.host.no_new_privileges.or(c.no_new_privileges.then_some(true)),
-            init: c.init,
-            seccomp: seccomp.clone(),
-            selinux: selinux.collect(),
-            extra_hosts: c.hosts.iter().filter_map(|h| h.split_once(' ').map(|(ip, name)| format!("{name}:{ip}"))).collect(),
-            ..settings.host
-        },
+        host,
         networks,
         ingress_address,
         ingress_ports: assignment
@@ -132,18 +102,9 @@ pub(crate) fn request(assignment: &Assignment, c: &ContainerSpec) -> CreateConta
     }
 }
 
-/// Returns the limit of memory and swap together. 0 means the default.
-fn memory_swap(resources: &Resources) -> i64 {
-    match resources.limit_swap {
-        Some(-1) => -1,
-        Some(swap) => swap.saturating_add(i64::try_from(resources.limit_memory).unwrap_or(i64::MAX)),
-        None => 0,
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use skep_types::spec::NetworkAttachmentSpec;
+    use skep_types::spec::{NetworkAttachmentSpec, Resources, Seccomp, TaskSpec};
 
     use super::*;
     use crate::fixtures::{assignment, network, port};
@@ -212,7 +173,10 @@ mod tests {
 
     #[test]
     fn swap_is_added_to_the_memory_limit() {
-        let limit = |limit_swap| memory_swap(&Resources { limit_memory: 100, limit_swap, ..Resources::default() });
+        let limit = |limit_swap| {
+            let resources = Resources { limit_memory: 100, limit_swap, ..Resources::default() };
+            TaskSpec { resources, ..TaskSpec::default() }.host_config(&ContainerSpec::default()).memory_swap
+        };
         assert_eq!([limit(None), limit(Some(0)), limit(Some(50)), limit(Some(-1))], [0, 100, 150, -1]);
     }
 

@@ -354,12 +354,14 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
     tokio::spawn(images::keep_pulled(cluster.node.clone(), Arc::clone(&images)));
     tokio::spawn(images::clean(cluster.node.clone(), Arc::clone(&images), Arc::clone(&objects) as _, store.held()));
     // After the engine has ended the build steps of a killed daemon, whose files are removed here.
-    let open_builds = |root: &Path| {
-        BuildService::open(Arc::clone(&store), objects.clone(), objects.clone(), root, config.build_rules.clone()).map(Arc::new)
+    let open_builds = |store: &Arc<ImageStore>, root: &Path| {
+        BuildService::open(Arc::clone(store), objects.clone(), objects.clone(), root, config.build_rules.clone()).map(Arc::new)
     };
-    let builds = open_builds(&config.data_root)?;
+    let builds = open_builds(&store, &config.data_root)?;
+    let swarm_store = store.for_owner(swarm_socket::owner(config.swarm_host_allowed));
     // A separate builder, so that clients of the swarm socket do not reach the cache mounts of other builds.
-    let swarm_builds = (!swarm_listeners.is_empty()).then(|| open_builds(&config.data_root.join("swarm-host"))).transpose()?;
+    let swarm_builds =
+        (!swarm_listeners.is_empty()).then(|| open_builds(&swarm_store, &config.data_root.join("swarm-host"))).transpose()?;
     let facts = WorkerFacts {
         platform: host_platform(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -367,12 +369,13 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
     };
     let (daemon, current) = (id.clone(), Arc::clone(&live));
     let configured = move || HostInfo { id: daemon.clone(), ..current.get().host_info() };
-    let local_images = LocalImages::new(Arc::clone(&store), Arc::clone(&objects) as _, Arc::clone(&objects) as _);
+    let [local_images, swarm_images] = [Arc::clone(&store), swarm_store]
+        .map(|store| LocalImages::new(store, Arc::clone(&objects) as _, Arc::clone(&objects) as _));
     let app = ApiState {
         host: Arc::new(LocalHost::new(Arc::clone(&engine), configured)),
         containers: Arc::clone(&objects) as _,
         execs: Arc::clone(&objects) as _,
-        images: Arc::new(local_images.clone()),
+        images: Arc::new(local_images),
         builds: Arc::clone(&builds) as _,
         buildkit: Arc::new(BuildKitServer::new(Arc::clone(&builds), facts.clone())),
         volumes: Arc::clone(&objects) as _,
@@ -387,8 +390,14 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
     let node_server = Arc::new(NodeServer::new(app.clone(), Arc::clone(&runner), &config.exec_root));
     runner.serve_tunnels(Arc::new(tunnels::Tunnels(app.clone(), Arc::clone(&node_server))));
     if let Some(builds) = &swarm_builds {
-        let host = SwarmHost::new(cluster.node.clone(), node_server, config.swarm_host_allowed, sockets.clone());
-        swarm_socket::serve(swarm_listeners, host, local_images, Arc::clone(builds), facts);
+        let host = SwarmHost::new(
+            cluster.node.clone(),
+            node_server,
+            Arc::new(swarm_images.clone()),
+            config.swarm_host_allowed,
+            sockets.clone(),
+        );
+        swarm_socket::serve(swarm_listeners, host, swarm_images, Arc::clone(builds), facts);
     }
     if let Some(listener) = metrics {
         tokio::spawn(skep_api::serve_metrics(listener, app.clone()));

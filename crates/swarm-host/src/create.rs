@@ -163,7 +163,7 @@ impl SwarmHost {
             task.container.command = config.entrypoint.iter().flatten().chain(&config.cmd).take(1).cloned().collect();
             return Ok(Vec::new());
         }
-        let image = self.own.local.images.get(&config.image).await?;
+        let image = self.images.get(&config.image).await?;
         task.container.image = image.repo_tags.first().map_or(UNTAGGED, String::as_str).to_owned();
         task.placement.platforms = vec![(image.os, image.architecture)];
         task.image_pin = self.node.id().map(|node| ImagePin { id: image.id, node, named: image.tagged });
@@ -197,6 +197,13 @@ impl SwarmHost {
         }
         if let Some((mount, own)) = host.mounts.iter().find(|mount| mount.kind == MountKind::Image).zip(self.node.id()) {
             job.tie(own, format!("the mounted image {}", mount.source))?;
+        }
+        for mount in host.mounts.iter_mut().filter(|mount| mount.kind == MountKind::Image && !is_program(&mount.source)) {
+            let image = self.images.get(&mount.source).await?;
+            // The engine knows only the names of the administrator.
+            if !self.own.local.images.get(&mount.source).await.is_ok_and(|known| known.id == image.id) {
+                mount.source = image.id;
+            }
         }
         self.resolve_volumes(host, job).await
     }

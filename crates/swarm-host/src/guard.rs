@@ -3,7 +3,6 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use skep_engine_api::{NewVolume, Result};
@@ -11,16 +10,15 @@ use skep_state::{ServiceTag, Store};
 use skep_types::container::{CreateContainer, ExecConfig, ExecInfo, HostConfig, VolumeInfo};
 use skep_types::control::ControlError;
 use skep_types::history::STACK_LABEL;
+use skep_types::host_access::{self, AccessKind, HostAccess};
 use skep_types::object::Network;
-use skep_types::program::{Program, reaches_host};
 use skep_types::resources::Limits;
-use skep_types::runtime::DEFAULT_CAPABILITIES;
-use skep_types::spec::{HostSettings, NetworkSpec};
+use skep_types::spec::NetworkSpec;
 use skep_types::swarm_host::OWNER_LABEL;
-use skep_types::volume::on_node;
-use skep_types::volume_record::{MAX_SLOT, slot_name};
+use skep_types::volume_names::VolumeNames;
 
-use crate::mounts::{self, DOCKER_SOCKET};
+use crate::links::is_ready;
+use crate::mounts::DOCKER_SOCKET;
 use crate::{denied, execs, not_offered};
 
 /// First parts of the paths that the socket offers.
@@ -43,11 +41,6 @@ const ROUTES: [&str; 15] = [
 ];
 /// Ports of SSH, the API and the swarm. On the routing mesh, a container would get their connections on every node.
 const HOST_PORTS: [u16; 6] = [22, 2375, 2376, 2377, 4789, 7946];
-/// Kernel parameters of which each container has its own.
-const OWN_SYSCTLS: [&str; 6] = ["net.", "fs.mqueue.", "kernel.shm", "kernel.msg", "kernel.sem", "kernel.domainname"];
-/// Log options that name no file or socket of the host.
-const LOG_OPTIONS: [&str; 10] =
-    ["max-size", "max-file", "compress", "mode", "max-buffer-size", "labels", "labels-regex", "env", "env-regex", "tag"];
 
 /// A value of `--swarm-host-allow`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,6 +66,16 @@ impl Switch {
             Self::Privileged => "privileged",
         }
     }
+
+    fn of(access: AccessKind) -> Self {
+        use AccessKind::*;
+        match access {
+            DirectoryProgram | MountedProgram | BindMount | VolumeDriver | VolumeOption | TmpfsOption | LogDriver
+            | LogOption => Self::Binds,
+            Device | DeviceLimit => Self::Devices,
+            HostProgram | Setting | OomScore | Capability | Sysctl | Network => Self::Privileged,
+        }
+    }
 }
 
 /// The switches that the administrator has turned on.
@@ -93,15 +96,31 @@ impl Allowed {
         Ok(allowed)
     }
 
+    /// True if clients may use the ports and the loopback addresses of the nodes.
+    #[must_use]
+    pub fn has_host_network(self) -> bool {
+        self.0[Switch::Privileged as usize]
+    }
+
     /// Refuses the first of some settings, unless a switch is on.
     fn require(self, switch: Switch, what: &str, settings: impl IntoIterator<Item = impl Display>) -> Result<()> {
-        match settings.into_iter().next() {
-            Some(setting) if !self.0[switch as usize] => Err(denied(format!(
-                "the swarm socket does not allow {what} {setting}: an administrator can permit it with --swarm-host-allow {}",
+        settings.into_iter().try_for_each(|setting| self.require_one(switch, format_args!("{what} {setting}")))
+    }
+
+    fn require_one(self, switch: Switch, setting: impl Display) -> Result<()> {
+        if !self.0[switch as usize] {
+            return Err(denied(format!(
+                "the swarm socket does not allow {setting}: an administrator can permit it with --swarm-host-allow {}",
                 switch.as_str()
-            ))),
-            _ => Ok(()),
+            )));
         }
+        Ok(())
+    }
+
+    fn require_access(self, found: Vec<HostAccess>) -> Result<()> {
+        // Containers get the swarm socket in its place.
+        let mut found = found.iter().filter(|access| !access.is_bind_of(DOCKER_SOCKET));
+        found.try_for_each(|access| self.require_one(Switch::of(access.kind), access))
     }
 }
 
@@ -111,67 +130,18 @@ pub(crate) fn route(path: &str) -> Result<()> {
 }
 
 pub(crate) fn container(allowed: Allowed, request: &CreateContainer) -> Result<()> {
-    let image = &request.config.image;
-    let switch = if matches!(Program::parse(image), Ok(Some(Program::Dir(_)))) { Switch::Binds } else { Switch::Privileged };
-    allowed.require(switch, "the image", reaches_host(image).then_some(image))?;
-    files(allowed, &request.host)?;
-    isolation(allowed, &request.host)
-}
-
-fn is_bind(option: &str) -> bool {
-    matches!(option.trim(), "bind" | "rbind" | "remount" | "move")
-}
-
-fn files(allowed: Allowed, host: &HostConfig) -> Result<()> {
-    let paths = mounts::host_paths(host).into_iter().filter(|path| *path != DOCKER_SOCKET);
-    allowed.require(Switch::Binds, "the bind mount of", paths)?;
-    allowed.require(
-        Switch::Binds,
-        "the mount of",
-        host.mounts.iter().map(|mount| &mount.source).filter(|source| reaches_host(source)),
-    )?;
-    // The driver also applies to the volumes of the image.
-    volume(allowed, &NewVolume { driver: host.volume_driver.clone(), ..NewVolume::default() })?;
-    mounts::volumes(host).iter().try_for_each(|new| volume(allowed, new))?;
-    let tmpfs = host.tmpfs.values().chain(host.mounts.iter().flat_map(|mount| &mount.tmpfs_options));
-    allowed.require(
-        Switch::Binds,
-        "the tmpfs option",
-        tmpfs.flat_map(|text| text.split(',')).filter(|option| is_bind(option)),
-    )?;
-    let is_own_file = matches!(host.log_driver.as_str(), "" | "json-file" | "local" | "none");
-    allowed.require(Switch::Binds, "the log driver", (!is_own_file).then_some(&host.log_driver))?;
-    allowed.require(Switch::Binds, "the log option", host.log_opts.keys().filter(|key| !LOG_OPTIONS.contains(&key.as_str())))
+    allowed.require_access(host_access::of_container(&request.config.image, &request.host))?;
+    let is_published =
+        |port: &u16| request.host.ports.iter().any(|map| (map.host_port..=map.host_port.max(map.host_port_end)).contains(port));
+    allowed.require(Switch::Privileged, "publishing the port", HOST_PORTS.into_iter().filter(is_published))
 }
 
 fn isolation(allowed: Allowed, host: &HostConfig) -> Result<()> {
-    for name in (HostSettings { host: host.clone(), ..HostSettings::default() }).reaching_the_host() {
-        allowed.require(
-            if name.starts_with("Device") { Switch::Devices } else { Switch::Privileged },
-            "the setting",
-            [name],
-        )?;
-    }
-    allowed.require(
-        Switch::Devices,
-        "limits for the device",
-        host.limits.devices().into_iter().flatten().map(|limit| &limit.path),
-    )?;
-    allowed.require(Switch::Privileged, "the setting", host.readonly_paths.is_some().then_some("ReadonlyPaths"))?;
-    allowed.require(Switch::Privileged, "the OomScoreAdj", (host.oom_score_adj < 0).then_some(host.oom_score_adj))?;
-    let is_default =
-        |name: &str| DEFAULT_CAPABILITIES.iter().any(|cap| [*cap, &cap[4..]].iter().any(|cap| cap.eq_ignore_ascii_case(name)));
-    allowed.require(Switch::Privileged, "the capability", host.cap_add.iter().filter(|name| !is_default(name)))?;
-    let is_own = |key: &str| OWN_SYSCTLS.iter().any(|start| key.starts_with(start)) && !key.contains('/');
-    allowed.require(Switch::Privileged, "the sysctl", host.sysctls.keys().filter(|key| !is_own(key)))?;
-    let is_published =
-        |port: &u16| host.ports.iter().any(|map| (map.host_port..=map.host_port.max(map.host_port_end)).contains(port));
-    allowed.require(Switch::Privileged, "publishing the port", HOST_PORTS.into_iter().filter(is_published))?;
-    network_mode(allowed, &host.network_mode)
+    allowed.require_access(host_access::of_container("", host))
 }
 
 pub(crate) fn network_mode(allowed: Allowed, mode: &str) -> Result<()> {
-    allowed.require(Switch::Privileged, "the network", (mode == "host").then_some(mode))
+    isolation(allowed, &HostConfig { network_mode: mode.to_owned(), ..HostConfig::default() })
 }
 
 pub(crate) fn limits(allowed: Allowed, limits: &Limits) -> Result<()> {
@@ -202,13 +172,7 @@ pub(crate) fn ps(allowed: Allowed, arguments: &str) -> Result<()> {
 }
 
 pub(crate) fn volume(allowed: Allowed, volume: &NewVolume) -> Result<()> {
-    let is_local = matches!(volume.driver.as_str(), "" | "local");
-    allowed.require(Switch::Binds, "the volume driver", (!is_local).then_some(&volume.driver))?;
-    let option = |key: &str| volume.options.get(key).map_or("", String::as_str);
-    if option("type") == "tmpfs" && option("device") == "tmpfs" && !option("o").split(',').any(is_bind) {
-        return Ok(());
-    }
-    allowed.require(Switch::Binds, "the volume option", volume.options.keys())
+    allowed.require_access(host_access::of_volume(&volume.driver, &volume.options))
 }
 
 fn foreign_volume(name: &str) -> ControlError {
@@ -221,34 +185,26 @@ pub(crate) fn own_volume(mut volume: VolumeInfo) -> Result<VolumeInfo> {
     Ok(volume)
 }
 
-/// The names of the volumes that services mount, also those that no task has created yet.
-pub(crate) struct ServiceVolumes<'a> {
-    names: BTreeSet<&'a str>,
-    /// Names with placeholders, for each slot. `*` stands for the parts that depend on the node or the task.
-    patterns: BTreeSet<String>,
+/// The names of the volumes that belong to others, as far as the managers know.
+pub(crate) struct ForeignVolumes<'a> {
+    store: &'a Store,
+    of_services: VolumeNames<'a>,
 }
 
-impl<'a> ServiceVolumes<'a> {
+impl<'a> ForeignVolumes<'a> {
     pub(crate) fn of(store: &'a Store) -> Self {
-        let (mut names, mut patterns) = (BTreeSet::new(), BTreeSet::new());
-        for service in store.visible_services() {
-            let container = &service.spec.task.container;
-            names.extend(container.mounts.iter().map(|mount| mount.source.as_str()));
-            for template in on_node(container).filter(|name| name.contains("{{")) {
-                let id = service.id.to_string();
-                patterns.extend((0..=MAX_SLOT).filter_map(|slot| slot_name(&service.spec, &id, template, slot, "*")));
-            }
-        }
-        Self { names, patterns }
+        let mut of_services = VolumeNames::default();
+        store.visible_services().for_each(|service| of_services.add(&service.spec, service.id));
+        Self { store, of_services }
     }
 
     /// Checks that a volume is none of them.
     pub(crate) fn check(&self, name: &str) -> Result<()> {
-        let fits = |pattern: &String| match pattern.split_once('*').zip(pattern.rsplit_once('*')) {
-            Some(((start, _), (_, end))) => (start, end) != ("", "") && name.starts_with(start) && name.ends_with(end),
-            None => pattern == name,
-        };
-        let is_used = self.names.contains(name) || self.patterns.iter().any(fits);
+        // Nodes that are ready answer for themselves. Their last report may have a volume that is gone.
+        let is_on_silent_node = self.store.nodes_with_volume(name).any(|(node, volume)| {
+            volume.files.is_some() && !is_ready(self.store, node.id) && !node.description.has_socket_volume(name)
+        });
+        let is_used = self.of_services.contains(name) || is_on_silent_node;
         // The planner would expand a placeholder to the name of another volume.
         if is_used || name.contains("{{") { Err(foreign_volume(name)) } else { Ok(()) }
     }

@@ -1,10 +1,9 @@
-//! Protects the images of services. Clients of the swarm socket use the image store of this manager, in which services also look up their names.
+//! The limits for images and builds. The names that clients set are their own, so only the removal of an image needs a check.
 
 use skep_engine_api::{ImageRules, Result};
 use skep_state::Store;
 use skep_types::container::HostConfig;
-use skep_types::reference::Reference;
-use skep_types::spec::{MountKind, ServiceSpec, TaskSpec};
+use skep_types::spec::ServiceSpec;
 
 use crate::{SwarmHost, denied, guard};
 
@@ -15,44 +14,17 @@ fn specs(store: &Store) -> impl Iterator<Item = &ServiceSpec> {
     present.chain(store.deploys().flat_map(|deploy| deploy.specs()))
 }
 
-fn refuse_if(store: &Store, reference: &str, uses: impl Fn(&TaskSpec) -> bool) -> Result<()> {
-    if specs(store).any(|spec| uses(&spec.task)) {
-        return Err(denied(format!(
-            "a service uses the image {reference}, so the swarm socket cannot change it: use another name"
-        )));
+/// The image of a service may have no name that would keep it.
+pub(crate) fn check_removal(store: &Store, id: &str) -> Result<()> {
+    if specs(store).any(|spec| spec.task.pins().any(|(pin, _)| pin.id == id)) {
+        return Err(denied(format!("a service uses the image {id}, so the swarm socket cannot remove it")));
     }
     Ok(())
 }
 
-/// Returns the repository and the tag.
-fn tagged(reference: &str) -> Option<(String, String)> {
-    Reference::parse(reference).ok().map(|name| (name.name(), name.tag.unwrap_or_else(|| "latest".to_owned())))
-}
-
-pub(crate) fn check_change(store: &Store, reference: &str) -> Result<()> {
-    let name = tagged(reference);
-    refuse_if(store, reference, |task| {
-        let mounted = task.container.mounts.iter().filter(|mount| mount.kind == MountKind::Image).map(|mount| &mount.source);
-        task.pins().any(|(pin, _)| pin.id == reference)
-            || name.is_some() && mounted.chain([&task.container.image]).any(|used| tagged(used) == name)
-    })
-}
-
-/// A service with an image of a registry would pull the same. For an image that was built in the swarm, any pull would make a stranger's
-/// repository the source of its name.
-pub(crate) fn check_pull(store: &Store, reference: &str) -> Result<()> {
-    let repository = |reference: &str| tagged(reference).map(|(repository, _)| repository);
-    let pulled = repository(reference);
-    refuse_if(store, reference, |task| task.image_pin.is_some() && repository(&task.container.image) == pulled)
-}
-
 impl ImageRules for SwarmHost {
-    fn check_change(&self, reference: &str) -> Result<()> {
-        check_change(&*self.store()?, reference)
-    }
-
-    fn check_pull(&self, reference: &str) -> Result<()> {
-        check_pull(&*self.store()?, reference)
+    fn check_removal(&self, id: &str) -> Result<()> {
+        check_removal(&*self.store()?, id)
     }
 
     fn check_build(&self, settings: &HostConfig) -> Result<()> {

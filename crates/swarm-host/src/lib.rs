@@ -20,6 +20,7 @@ mod guard;
 mod images;
 mod jobs;
 mod links;
+mod listeners;
 mod mounts;
 mod networks;
 mod ports;
@@ -45,6 +46,8 @@ pub struct SwarmHost {
     node: SwarmNode,
     /// The objects of this host.
     own: Arc<NodeServer>,
+    /// The images of this host, with the names that clients see.
+    images: Arc<dyn Images>,
     allowed: Allowed,
     /// Paths of this daemon's sockets.
     sockets: Arc<[PathBuf]>,
@@ -57,9 +60,15 @@ pub struct SwarmHost {
 impl SwarmHost {
     /// Creates the view. A container that mounts one of `sockets` gets the swarm socket instead.
     #[must_use]
-    pub fn new(node: SwarmNode, own: Arc<NodeServer>, allowed: Allowed, sockets: Vec<PathBuf>) -> Self {
+    pub fn new(
+        node: SwarmNode,
+        own: Arc<NodeServer>,
+        images: Arc<dyn Images>,
+        allowed: Allowed,
+        sockets: Vec<PathBuf>,
+    ) -> Self {
         let sockets = sockets.into();
-        Self { node, own, allowed, sockets, links: Arc::default(), events: Arc::default(), publishing: Arc::default() }
+        Self { node, own, images, allowed, sockets, links: Arc::default(), events: Arc::default(), publishing: Arc::default() }
     }
 
     /// Begins to follow the swarm, and returns the state for the API. The arguments must have this value as their

@@ -97,6 +97,7 @@ impl SwarmHost {
     }
 
     async fn publish(&self, job: &Job) -> Result<()> {
+        self.check_listeners(&job.service.spec.endpoint.ports).await?;
         let mut stopped = Vec::new();
         for holder in self.store().map(|store| holders(&store, job))? {
             let state = self.container_of(&holder).await?.map(|info| info.state);

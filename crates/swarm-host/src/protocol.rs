@@ -31,6 +31,8 @@ pub(crate) enum Call {
     },
     /// Answered when a container connects to its Docker socket. The call then carries that connection.
     Accept,
+    /// Answered with the protocol and the port of each listening socket of the host.
+    Listeners,
 }
 
 #[derive(Serialize, Deserialize)]

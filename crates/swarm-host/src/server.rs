@@ -100,6 +100,7 @@ impl NodeServer {
             Call::Container(id, call) => self.container(&id, call, to, from).await,
             Call::Volume(call) => self.volume(call, to).await,
             Call::Events { after } => events::send(&self.local, after, to).await,
+            Call::Listeners => to.answer(crate::listeners::of_this_host()).await,
             Call::Accept => {
                 let (read, write) = to.confirm(self.socket.accept()).await?.into_split();
                 // The connection ends with the last response, or with an error if the container has closed it.

@@ -113,7 +113,7 @@ impl SwarmHost {
 
     /// Returns the nodes with a volume, the holder first. Fails if the name belongs to a service or a host.
     async fn copies(&self, name: &str) -> Result<Vec<(NodeId, VolumeInfo)>> {
-        guard::ServiceVolumes::of(&*self.store()?).check(name)?;
+        guard::ForeignVolumes::of(&*self.store()?).check(name)?;
         let mut found = Vec::new();
         for (node, answer) in self.call_all(name, VolumeCall::Get(name.to_owned())).await? {
             match answer {
@@ -218,11 +218,11 @@ impl Volumes for SwarmHost {
             Err(error) => return (Vec::new(), vec![error.message]),
         };
         let store = self.store().unwrap_or_default();
-        let of_services = guard::ServiceVolumes::of(&store);
+        let foreign = guard::ForeignVolumes::of(&store);
         let (mut all, mut warnings) = (BTreeMap::new(), Vec::new());
         for (node, answer) in answers {
             warnings.extend(answer.as_ref().err().map(|error| format!("{}: {error}", store.node_name(node))));
-            for volume in answer.into_iter().flatten().filter(|volume| of_services.check(&volume.name).is_ok()) {
+            for volume in answer.into_iter().flatten().filter(|volume| foreign.check(&volume.name).is_ok()) {
                 if holder(&store, &volume.name) == Some(node) || !all.contains_key(&volume.name) {
                     all.insert(volume.name.clone(), volume);
                 }

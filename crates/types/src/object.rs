@@ -246,6 +246,12 @@ pub struct NodeDescription {
 }
 
 impl NodeDescription {
+    /// True if the node has reported that its volume with this name belongs to the swarm socket.
+    #[must_use]
+    pub fn has_socket_volume(&self, name: &str) -> bool {
+        self.volumes.as_ref().is_some_and(|volumes| volumes.of_socket.contains(name))
+    }
+
     /// Returns `full` or `almost full`, with the largest data if they are known. `None` if the disk has room.
     #[must_use]
     pub fn disk_state(&self) -> Option<String> {

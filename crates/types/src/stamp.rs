@@ -1,6 +1,6 @@
 //! Stamps identify the files of a volume. A name does not: each node can have other files under it, or an empty directory.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -88,6 +88,9 @@ pub struct NodeVolumes {
     /// The volumes whose files are in a directory of the user, at most [`MAX_DIRECTORIES`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub directories: BTreeMap<String, HostDirectory>,
+    /// The named volumes that belong to the swarm socket, also those that are not on a disk. At most [`MAX_VOLUMES`].
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub of_socket: BTreeSet<String>,
 }
 
 impl NodeVolumes {
@@ -102,6 +105,8 @@ impl NodeVolumes {
         let all = std::mem::take(&mut self.directories).into_iter();
         let valid = all.filter(|(name, directory)| self.by_name.contains_key(name) && directory.path.len() <= MAX_PATH);
         self.directories = valid.take(MAX_DIRECTORIES).collect();
+        let all = std::mem::take(&mut self.of_socket).into_iter();
+        self.of_socket = all.filter(|name| name.len() <= MAX_NAME).take(MAX_VOLUMES).collect();
     }
 
     /// Returns what the node has under a name. `None` if that is not known.

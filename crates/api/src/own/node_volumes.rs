@@ -124,7 +124,9 @@ pub(crate) async fn choose(State(app): State<ApiState>, Path(volume): Path<Strin
 fn row(volume: &VolumeInfo, containers: &[ContainerInfo], size: Option<u64>) -> NodeVolume {
     let uses = |c: &&ContainerInfo| c.mounts.iter().any(|m| m.kind == "volume" && m.name == volume.name);
     let users: Vec<&ContainerInfo> = containers.iter().filter(uses).collect();
-    let services: BTreeSet<&String> = users.iter().filter_map(|c| c.config.labels.get(SERVICE)).collect();
+    // Clients of the swarm socket can give their containers any label.
+    let tasks = users.iter().filter(|c| !skep_types::swarm_host::is_swarm_container(&c.id, &c.config.labels));
+    let services: BTreeSet<&String> = tasks.filter_map(|c| c.config.labels.get(SERVICE)).collect();
     NodeVolume {
         name: volume.name.clone(),
         driver: volume.driver().to_owned(),

@@ -1,6 +1,10 @@
 //! Finds what the services of a project use from outside of their stack. Settings that are not known to be harmless count as such.
+//!
+//! This names the usual cases with their position, before anything is built. The managers have the last word on settings that reach a node.
 
 use std::collections::BTreeSet;
+
+use skep_types::host_access::is_default_capability;
 
 use crate::node::{MappingEntry, Value, YamlNode};
 use crate::report::SourcePosition;
@@ -8,24 +12,6 @@ use crate::report::SourcePosition;
 /// Mount options that only describe a new tmpfs. With others, such as `bind`, the kernel ignores the type and mounts the device.
 const TMPFS_OPTIONS: [&str; 12] =
     ["size", "nr_inodes", "mode", "uid", "gid", "ro", "rw", "exec", "noexec", "nosuid", "nodev", "noatime"];
-/// Capabilities that every container has unless it drops them.
-const DEFAULT_CAPABILITIES: [&str; 14] = [
-    "AUDIT_WRITE",
-    "CHOWN",
-    "DAC_OVERRIDE",
-    "FOWNER",
-    "FSETID",
-    "KILL",
-    "MKNOD",
-    "NET_BIND_SERVICE",
-    "NET_RAW",
-    "SETFCAP",
-    "SETGID",
-    "SETPCAP",
-    "SETUID",
-    "SYS_CHROOT",
-];
-
 /// Keys that give a container access to its host.
 const HOST_KEYS: [&str; 6] = ["privileged", "devices", "device_cgroup_rules", "gpus", "runtime", "cgroup_parent"];
 
@@ -122,7 +108,7 @@ fn privileges(service: &YamlNode, shared: &mut SharedObjects) {
     for capability in items(service, "cap_add") {
         let name = capability.scalar().unwrap_or_default().to_ascii_uppercase();
         let name = name.strip_prefix("CAP_").unwrap_or(&name);
-        if !DEFAULT_CAPABILITIES.contains(&name) {
+        if !is_default_capability(name) {
             shared.insert((capability.at.clone(), format!("the capability {name}")));
         }
     }

@@ -37,6 +37,10 @@ fn is_reported(info: &VolumeInfo) -> bool {
     !info.anonymous && is_on_disk(info.driver(), info.options.get("type").map_or("", String::as_str))
 }
 
+fn is_of_socket(info: &VolumeInfo) -> bool {
+    !info.anonymous && info.labels.contains_key(skep_types::swarm_host::OWNER_LABEL)
+}
+
 impl VolumeStore {
     /// Returns a channel that changes whenever the report for the managers may have changed.
     pub fn changes(&self) -> watch::Receiver<()> {
@@ -45,7 +49,7 @@ impl VolumeStore {
 
     /// Announces a change of a volume.
     pub(crate) fn note_change(&self, info: &VolumeInfo) {
-        if is_reported(info) {
+        if is_reported(info) || is_of_socket(info) {
             self.changes.send_replace(());
         }
     }
@@ -82,8 +86,11 @@ impl VolumeStore {
     pub fn report(&self) -> NodeVolumes {
         let mut all: BTreeMap<String, Option<VolumeInfo>> =
             crate::lock(&self.discarded).iter().map(|(name, _)| (name.clone(), None)).collect();
+        let listed = self.list();
+        let of_socket =
+            listed.iter().filter(|info| is_of_socket(info)).take(MAX_VOLUMES).map(|info| info.name.clone()).collect();
         // A volume with a stamp counts even if it was created with a driver or a server that the service does not name.
-        let present = self.list().into_iter().filter(|info| is_reported(info) || info.stamp.generation > 0);
+        let present = listed.into_iter().filter(|info| is_reported(info) || info.stamp.generation > 0);
         all.extend(present.map(|info| (info.name.clone(), Some(info))));
         let mut all: Vec<_> = all.into_iter().collect();
         // If there are too many, those that the swarm has used matter most.
@@ -94,7 +101,7 @@ impl VolumeStore {
         let by_name = described.map(|(volume, name)| (name, volume)).collect();
         let directories =
             crate::lock(&self.directories).iter().map(|(name, stored)| (name.clone(), stored.directory.clone())).collect();
-        NodeVolumes { by_name, has_more, directories }
+        NodeVolumes { by_name, has_more, directories, of_socket }
     }
 
     /// Checks that a volume has the files that a task claims. Changes nothing.

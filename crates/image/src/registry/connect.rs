@@ -46,6 +46,8 @@ struct Trust {
     authorities: Vec<Certificate>,
     /// Certificate of this client.
     own: Option<Identity>,
+    /// Refuse the loopback addresses of this host.
+    is_outside_only: bool,
 }
 
 impl Trust {
@@ -63,6 +65,7 @@ impl Trust {
             RegistryTimeout::Upload => Client::builder().connect_timeout(CONNECT_TIMEOUT),
         };
         let builder = builder.tls_danger_accept_invalid_certs(self.unverified);
+        let builder = if self.is_outside_only { super::outside::restrict(builder) } else { builder };
         match &self.own {
             Some(own) => builder.identity(own.clone()),
             None => builder,
@@ -158,6 +161,11 @@ impl Clients {
     /// Returns the client for requests that concern no registry.
     pub(super) fn plain(&self) -> &Client {
         &self.verified[0]
+    }
+
+    /// Returns a client like [`Self::plain`] that refuses the loopback addresses of this host. Few daemons need one.
+    pub(super) fn outside() -> Result<Client> {
+        Trust { is_outside_only: true, ..Trust::default() }.client(RegistryTimeout::Normal)
     }
 
     /// Returns the client for a registry or mirror, and its scheme.

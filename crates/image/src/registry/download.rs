@@ -12,6 +12,7 @@ use tokio::io::AsyncRead;
 use tokio_util::io::StreamReader;
 
 use super::client::user_agent;
+use super::{Clients, outside};
 use crate::error::{ImageError, Result};
 use crate::store::ImageStore;
 
@@ -44,7 +45,14 @@ impl ImageStore {
         if !url.starts_with("http://") && !url.starts_with("https://") {
             return Err(ImageError::invalid("URL", format!("{url}: only http and https are supported")));
         }
-        let request = self.clients()?.plain().get(&url).header(USER_AGENT, user_agent(&RegistryAuth::default()));
+        let client = if self.may_use_loopback() {
+            self.clients()?.plain().clone()
+        } else if url.parse().is_ok_and(|url| outside::has_own_address(&url)) {
+            return Err(outside::refusal(&url));
+        } else {
+            Clients::outside()?
+        };
+        let request = client.get(&url).header(USER_AGENT, user_agent(&RegistryAuth::default()));
         let response = request.send().await;
         let response = response.map_err(|e| ImageError::registry("download", &url, e))?;
         if response.status() == 404 {

@@ -280,7 +280,9 @@ impl ImageStore {
         lease.hold(diff_id);
         let has_blob = self.blobs.has(&layer.digest);
         let is_unpacked = self.layers.has(diff_id);
-        if has_blob && is_unpacked {
+        // Other nodes get the blob. The registry of another owner may have other bytes in the place of a layer that is here.
+        let needs_check = is_unpacked && self.owner.is_some() && !self.stored_index().has_layer(&layer.digest, diff_id);
+        if has_blob && is_unpacked && !needs_check {
             report(progress, &layer.digest, "Already exists", None).await;
             return Ok(());
         }
@@ -295,7 +297,10 @@ impl ImageStore {
         // The thread continues even if this call is cancelled, so it has a part in the lease.
         let lease = Arc::clone(lease);
         // Does nothing if the layer was unpacked on the way.
-        let work = move || store.layers.add(&store.blobs, &blob, Some(&expected), &lease);
+        let work = move || {
+            store.layers.add(&store.blobs, &blob, Some(&expected), &lease)?;
+            if needs_check { crate::layers::LayerStore::check(&store.blobs, &blob, &expected) } else { Ok(()) }
+        };
         let unpacked = tokio::task::spawn_blocking(work).await;
         unpacked.map_err(|e| ImageError::io("unpack layer", &layer.digest, std::io::Error::other(e)))??;
         report(progress, &layer.digest, "Pull complete", None).await;

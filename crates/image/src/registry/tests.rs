@@ -23,6 +23,7 @@ use crate::store::ImageStore;
 
 mod damage;
 mod mock;
+mod owner;
 mod push;
 mod shared;
 

@@ -231,7 +231,7 @@ async fn archives_preserve_images_and_names() {
     let bed = Testbed::new("names");
     let here = bed.store("here");
     let (sender, steps) = listen();
-    let names = here.load(Box::pin(std::io::Cursor::new(archive("app:1"))), Vec::new(), None, &sender).await.unwrap();
+    let names = here.load(Box::pin(std::io::Cursor::new(archive("app:1"))), Vec::new(), &sender).await.unwrap();
     assert_eq!(names, ["app:1"]);
     drop(sender);
     assert_eq!(steps.await.unwrap()[0].stream.as_deref(), Some("Loaded image: app:1\n"));

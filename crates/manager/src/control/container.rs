@@ -6,10 +6,11 @@ use std::sync::Arc;
 use skep_plan::allocate;
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
-use skep_types::object::Service;
+use skep_types::object::{Node, Service};
 use skep_types::spec::{EndpointMode, PortConfig, Resources, ServiceMode, ServiceSpec};
 use skep_types::swarm_host::{JOB_PREFIX, JobChange, OWNER_LABEL, container_id};
 use skep_types::volume::on_node;
+use skep_types::volume_names::VolumeNames;
 use skep_types::{ServiceId, Time, names};
 
 use super::{DecisionError, lookup, validate};
@@ -146,8 +147,9 @@ pub(super) fn describe(job: &Service) -> String {
     format!("the container {} of the swarm socket", job.spec.name.strip_prefix(JOB_PREFIX).unwrap_or_default())
 }
 
-/// Checks that a service uses no network or volume through which clients of the swarm socket would reach it.
-pub(super) fn check_apart(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
+/// Checks that a service uses no network or volume through which clients of the swarm socket would reach it. `id` is that of the
+/// service in case of an update.
+pub(super) fn check_apart(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) -> Result<(), ControlError> {
     let refuse = |text: String| Err(ControlError::new(Code::InvalidArgument, text));
     let mut networks = spec.task.networks.iter().filter_map(|joined| store.network(joined.target));
     if let Some(network) = networks.find(|network| network.spec.labels.contains_key(OWNER_LABEL)) {
@@ -160,5 +162,25 @@ pub(super) fn check_apart(store: &Store, spec: &ServiceSpec) -> Result<(), Contr
             return refuse(format!("volume {name} is in use by {}: {next}", describe(job)));
         }
     }
-    Ok(())
+    match newly_mounted(store, spec, id) {
+        Some((node, name)) => refuse(format!(
+            "volume {name} on {} belongs to the swarm socket: use another name, or remove the volume. For a service with its files, run \
+             skep volume copy {name} NEW",
+            node.name()
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Finds a volume of the swarm socket that a spec adds. Services of earlier releases keep those that they have.
+fn newly_mounted<'a>(store: &'a Store, spec: &ServiceSpec, id: Option<ServiceId>) -> Option<(&'a Node, &'a String)> {
+    spec.task.container.mounts.first()?;
+    let mut new = VolumeNames::default();
+    new.add(spec, id.unwrap_or(ServiceId(0)));
+    let mut old = VolumeNames::default();
+    id.and_then(|id| store.service(id)).into_iter().for_each(|service| old.add(&service.spec, service.id));
+    store.nodes().find_map(|node| {
+        let names = &node.description.volumes.as_ref()?.of_socket;
+        Some((&**node, names.iter().find(|name| new.contains(name) && !old.contains(name))?))
+    })
 }

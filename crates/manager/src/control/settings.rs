@@ -2,12 +2,34 @@
 
 use skep_options::{EXPIRES, hosts};
 use skep_types::control::ControlError;
+use skep_types::host_access::{self, AccessKind, CONFINED_LABEL, HostAccess};
 use skep_types::spec::{PublishMode, ServiceSpec};
 
 use crate::error::invalid;
 
 pub(super) fn check(spec: &ServiceSpec) -> Result<(), ControlError> {
     addresses(spec)?;
+    own_settings(spec)?;
+    confinement(spec)
+}
+
+/// Keeps a service with [`CONFINED_LABEL`] away from its node.
+fn confinement(spec: &ServiceSpec) -> Result<(), ControlError> {
+    if !spec.labels.contains_key(CONFINED_LABEL) {
+        return Ok(());
+    }
+    // Compose files hide files behind /dev/null, and a plugin without options creates a new volume.
+    let is_harmless = |access: &HostAccess| access.is_bind_of("/dev/null") || access.kind == AccessKind::VolumeDriver;
+    match host_access::of_task(&spec.task).iter().find(|access| !is_harmless(access)) {
+        Some(access) => Err(invalid(format!(
+            "service {}: a preview must not use {access}: replace it in compose.preview.yaml, or use --with-external",
+            spec.name
+        ))),
+        None => Ok(()),
+    }
+}
+
+fn own_settings(spec: &ServiceSpec) -> Result<(), ControlError> {
     let Some(settings) = &spec.task.container.settings else { return Ok(()) };
     settings.check(spec).map_err(|why| invalid(format!("ContainerSpec: {why}")))?;
     if settings.has_no_network() && hosts::has_host(spec) {
@@ -37,7 +59,7 @@ fn addresses(spec: &ServiceSpec) -> Result<(), ControlError> {
 
 #[cfg(test)]
 mod tests {
-    use skep_types::spec::{HostSettings, PortConfig, Protocol};
+    use skep_types::spec::{HostSettings, Mount, MountKind, PortConfig, Protocol, Seccomp, TaskSpec};
 
     use super::*;
 
@@ -83,6 +105,32 @@ mod tests {
         assert_eq!(check(&spec), Ok(()));
         spec.endpoint.ports = vec![published(PublishMode::Host, "")];
         assert_refused(&spec, "cannot join networks or publish ports");
+    }
+
+    #[test]
+    fn confined_service_cannot_reach_its_node() {
+        fn mount(task: &mut TaskSpec, kind: MountKind, source: &str) {
+            task.container.mounts.push(Mount { kind, source: source.to_owned(), ..Mount::default() });
+        }
+        let changed = |change: fn(&mut TaskSpec)| {
+            let mut spec = ServiceSpec::default();
+            change(&mut spec.task);
+            assert_eq!(check(&spec), Ok(()));
+            spec.labels.insert(CONFINED_LABEL.to_owned(), String::new());
+            spec
+        };
+        assert_refused(&changed(|task| mount(task, MountKind::Bind, "/srv")), "the bind mount of /srv");
+        assert_refused(&changed(|task| task.log_driver = Some("syslog".into())), "the log driver syslog");
+        assert_refused(&changed(|task| task.container.cap_add.push("NET_ADMIN".into())), "the capability NET_ADMIN");
+        assert_refused(&changed(|task| task.container.no_apparmor = true), "the setting SecurityOpt");
+        assert_refused(&changed(|task| task.container.seccomp = Seccomp::Unconfined), "the setting SecurityOpt");
+        assert_refused(&changed(|task| task.container.oom_score_adj = -1), "the OomScoreAdj -1");
+        let harmless = changed(|task| {
+            mount(task, MountKind::Bind, "/dev/null");
+            mount(task, MountKind::Volume, "data");
+            task.container.mounts[1].volume_driver = Some("plugin".into());
+        });
+        assert_eq!(check(&harmless), Ok(()));
     }
 
     #[test]

@@ -61,7 +61,7 @@ pub(crate) fn service(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) 
     settings::check(spec)?;
     super::program::check(spec)?;
     super::group::check(store, spec).map_err(invalid)?;
-    super::container::check_apart(store, spec)?;
+    super::container::check_apart(store, spec, id)?;
     let publishes = spec.endpoint.ports.iter().any(|p| p.mode == PublishMode::Ingress);
     let is_routed = skep_options::hosts::has_host(spec);
     let mut networks: Vec<Arc<Network>> = Vec::new();

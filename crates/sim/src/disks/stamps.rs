@@ -96,7 +96,7 @@ impl Disk {
         let by_name = names.map(|name| (name.clone(), self.describe(name))).collect();
         let at = |name: &String| (name.clone(), HostDirectory { path: format!("/project/{name}"), ..HostDirectory::default() });
         let directories = self.directory.iter().map(at).collect();
-        (!self.is_earlier_release).then_some(NodeVolumes { by_name, directories, has_more: false })
+        (!self.is_earlier_release).then_some(NodeVolumes { by_name, directories, ..NodeVolumes::default() })
     }
 
     /// Wakes the agent if the report has changed.

@@ -5,8 +5,13 @@ use std::sync::Arc;
 use skep_api::Listener;
 use skep_build::BuildService;
 use skep_buildkit::{BuildKitServer, WorkerFacts};
-use skep_image::LocalImages;
-use skep_swarm_host::SwarmHost;
+use skep_image::{ImageOwner, LocalImages};
+use skep_swarm_host::{Allowed, SwarmHost};
+
+/// Returns the owner of the images that clients of the socket pull, load and build. Stored names contain its name.
+pub(super) fn owner(allowed: Allowed) -> ImageOwner {
+    ImageOwner { name: "swarm-socket", may_use_loopback: allowed.has_host_network() }
+}
 
 /// Restricts images and builds to what clients of the socket may do, and serves them together with the containers of all nodes.
 pub(super) fn serve(

@@ -6,14 +6,17 @@ use skep_state::Op;
 use skep_types::container::{DeviceMap, Event, PortMap, TASK_LABEL};
 use skep_types::control::Code;
 use skep_types::image::ImagePin;
-use skep_types::object::{Service, Task};
+use skep_types::object::{Node, NodeState, Service, Task};
 use skep_types::resources::DeviceLimit;
-use skep_types::spec::{Mount, MountKind, NetworkAttachmentSpec, NodeLocalDriver, Protocol, Seccomp, ServiceSpec};
+use skep_types::spec::{
+    Availability, Mount, MountKind, NetworkAttachmentSpec, NodeLocalDriver, Protocol, Role, Seccomp, ServiceSpec,
+};
+use skep_types::stamp::{NodeVolume, NodeVolumes, VolumeFiles};
 use skep_types::swarm_host::container_id;
 use skep_types::{NetworkId, NodeId, ServiceId, TaskId, Time};
 
 use super::*;
-use crate::{events, images, jobs};
+use crate::{events, images, jobs, mounts};
 
 const NONE: Allowed = Allowed([false; 4]);
 const ALL: Allowed = Allowed([true; 4]);
@@ -202,9 +205,9 @@ fn volumes_of_services_and_nodes_are_refused() {
     add(&mut store, 1, "db", |spec| spec.task.container.mounts = names.map(|name| mount(MountKind::Volume, name)).into());
     add(&mut store, 5, "container.build", |spec| spec.task.container.mounts.push(mount(MountKind::Volume, "cache")));
     for name in ["data", "slot-3", "on-host1", "{{.Task.Slot}}"] {
-        assert!(ServiceVolumes::of(&store).check(name).is_err(), "{name}");
+        assert!(ForeignVolumes::of(&store).check(name).is_err(), "{name}");
     }
-    assert_eq!(ServiceVolumes::of(&store).check("cache"), Ok(()));
+    assert_eq!(ForeignVolumes::of(&store).check("cache"), Ok(()));
     assert!(own_volume(VolumeInfo::default()).is_err());
     assert_eq!(
         own_volume(VolumeInfo { labels: map(&[(OWNER_LABEL, "")]), ..VolumeInfo::default() }),
@@ -234,19 +237,25 @@ fn networks_of_services_need_a_switch() {
 }
 
 #[test]
-fn images_of_services_cannot_be_replaced() {
-    let (mut store, id) = (Store::default(), format!("sha256:{}", "1".repeat(64)));
-    add(&mut store, 1, "db", |spec| spec.task.container.image = format!("postgres:16@sha256:{}", "2".repeat(64)));
-    add(&mut store, 3, "container.build", |spec| spec.task.container.image = "agent".into());
-    add(&mut store, 5, "api", |spec| {
-        spec.task.container.image = "api".into();
-        spec.task.image_pin = Some(ImagePin { id: id.clone(), node: NodeId(1), named: Time(0) });
-    });
-    for reference in ["api", "docker.io/library/api:latest", "postgres:16", &id] {
-        assert!(images::check_change(&store, reference).is_err(), "{reference}");
+fn images_of_services_cannot_be_removed() {
+    let mut store = Store::default();
+    for (number, name) in [(1, "api"), (3, "container.build")] {
+        let pin = ImagePin { id: format!("sha256:{number}"), node: NodeId(1), named: Time(0) };
+        add(&mut store, number, name, |spec| spec.task.image_pin = Some(pin));
     }
-    for reference in ["", "api:2", "postgres", "agent"] {
-        assert_eq!(images::check_change(&store, reference), Ok(()));
-    }
-    assert!(images::check_pull(&store, "api:2").is_err() && images::check_pull(&store, "postgres:16").is_ok());
+    assert!(images::check_removal(&store, "sha256:1").is_err());
+    assert_eq!(images::check_removal(&store, "sha256:3"), Ok(()));
+}
+
+#[test]
+fn volumes_on_a_node_that_is_down_keep_their_owner() {
+    let volume = NodeVolume { files: Some(VolumeFiles::default()), ..NodeVolume::default() };
+    let by_name = ["shop_db", "cache"].map(|name| (name.to_owned(), volume)).into();
+    let mut node = Node::new(NodeId(1), Role::Worker, Availability::Active);
+    node.description.volumes = Some(NodeVolumes { by_name, of_socket: ["cache".to_owned()].into(), ..NodeVolumes::default() });
+    node.state = NodeState::Down;
+    let mut store = Store::default();
+    store.stage(&Op::PutNode(node.into()), Time(0)).unwrap();
+    assert!(ForeignVolumes::of(&store).check("shop_db").is_err());
+    assert_eq!(ForeignVolumes::of(&store).check("cache"), Ok(()));
 }

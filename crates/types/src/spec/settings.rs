@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Seccomp, ServiceSpec};
+use super::{ContainerSpec, Seccomp, ServiceSpec, TaskSpec};
 use crate::container::HostConfig;
 use crate::exec::ExecConfig;
 use crate::resources::{self, LimitSupport};
@@ -92,5 +92,56 @@ impl HostSettings {
             ("UsernsMode", host.sharing.userns == "host"),
         ];
         all.into_iter().filter_map(|(name, is_set)| is_set.then_some(name)).collect()
+    }
+}
+
+impl TaskSpec {
+    /// Returns the settings that the engine gets for a task, without its ports. `container` is that of the spec, with or without
+    /// placeholders.
+    #[must_use]
+    pub fn host_config(&self, container: &ContainerSpec) -> HostConfig {
+        let mut host = container.settings.as_ref().map(|settings| settings.host.clone()).unwrap_or_default();
+        if container.no_apparmor && host.runtime.apparmor.is_empty() {
+            "unconfined".clone_into(&mut host.runtime.apparmor);
+        }
+        if let Some(network) = self.networks.iter().find_map(|network| network.target.predefined_name()) {
+            network.clone_into(&mut host.network_mode);
+        }
+        // Security options take precedence over the same settings in `Privileges`.
+        if host.seccomp == Seccomp::Default {
+            host.seccomp = container.seccomp.clone();
+        }
+        let limits = &self.resources;
+        let extra_host = |line: &String| line.split_once(' ').map(|(ip, name)| format!("{name}:{ip}"));
+        HostConfig {
+            mounts: container.mounts.clone(),
+            memory: limits.limit_memory,
+            // The engine limits memory and swap together, and takes 0 for the default.
+            memory_swap: match limits.limit_swap {
+                Some(-1) => -1,
+                Some(swap) => swap.saturating_add(i64::try_from(limits.limit_memory).unwrap_or(i64::MAX)),
+                None => 0,
+            },
+            memory_swappiness: limits.swappiness,
+            nano_cpus: limits.limit_nano_cpus,
+            pids_limit: limits.limit_pids,
+            readonly_rootfs: container.read_only,
+            log_driver: self.log_driver.clone().unwrap_or_default(),
+            log_opts: self.log_options.clone(),
+            groups: container.groups.clone(),
+            dns: container.dns.nameservers.clone(),
+            dns_search: container.dns.search.clone(),
+            dns_options: container.dns.options.clone(),
+            sysctls: container.sysctls.clone(),
+            cap_add: container.cap_add.clone(),
+            cap_drop: container.cap_drop.clone(),
+            ulimits: container.ulimits.clone(),
+            oom_score_adj: container.oom_score_adj,
+            no_new_privileges: host.no_new_privileges.or(container.no_new_privileges.then_some(true)),
+            init: container.init,
+            selinux: container.selinux.iter().flat_map(|label| label.options()).chain(host.selinux.clone()).collect(),
+            extra_hosts: container.hosts.iter().filter_map(extra_host).collect(),
+            ..host
+        }
     }
 }

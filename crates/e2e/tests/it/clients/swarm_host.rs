@@ -3,6 +3,7 @@
 mod docker;
 mod faults;
 mod guards;
+mod owners;
 mod programs;
 
 use std::io::Write;

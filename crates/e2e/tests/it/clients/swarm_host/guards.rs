@@ -138,17 +138,12 @@ fn image_of_service_stays(socket: Socket<'_>, dir: &str) {
     let (id, archive) = (socket.ok("images -q busybox"), socket.bed.scratch().join("image.tar").display().to_string());
     socket.ok("commit own other");
     socket.ok(&format!("save -o {archive} busybox"));
-    for line in [
-        "tag other busybox",
-        "commit own busybox",
-        "load -i FILE",
-        "import FILE busybox",
-        "build -t busybox DIR",
-        "rmi -f busybox",
-    ] {
-        socket.run(&line.replace("FILE", &archive).replace("DIR", dir)).fails("a service uses the image");
+    socket.run("rmi -f busybox").fails("a service uses the image");
+    for line in ["tag other busybox", "commit own busybox", "build -t busybox DIR", "import FILE busybox", "load -i FILE"] {
+        socket.ok(&line.replace("FILE", &archive).replace("DIR", dir));
+        assert_eq!(socket.bed.d("manager", "images -q busybox").ok(), id, "{line}");
+        assert_eq!(socket.ok("images -q busybox") == id, line.starts_with("load"), "{line}");
     }
-    assert_eq!(socket.ok("images -q busybox"), id);
 }
 
 /// Services cannot take the objects of the socket's containers, and containers cannot take the room of each other.
