@@ -33,6 +33,11 @@ pub trait FileReader {
     fn info(&self, _path: &Path) -> Option<FileInfo> {
         None
     }
+
+    /// True if files of variables must not read this variable, because their authors are less trusted than those of the Compose files.
+    fn hides_variable(&self, _name: &str) -> bool {
+        false
+    }
 }
 
 /// The properties of a file that a mount shows to a container.
@@ -229,6 +234,13 @@ impl Loader<'_> {
             fill(&mut variables, found);
         }
         variables
+    }
+
+    /// Returns the variables that a file of variables may read.
+    fn readable(&self, variables: &Variables) -> Variables {
+        let mut readable = variables.clone();
+        readable.retain(|name, _| !self.files.hides_variable(name));
+        readable
     }
 
     /// Returns the file name for messages: relative to the working directory, if possible.

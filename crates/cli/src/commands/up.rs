@@ -3,6 +3,7 @@
 //! Every step can be repeated: after an error or an interruption, the same command completes the rest.
 
 pub(super) mod address;
+mod branch;
 mod build;
 mod checks;
 mod commit;
@@ -109,7 +110,10 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
     }
     let shared = preview.as_ref().map(|preview| preview.change(project, main)).transpose()?.unwrap_or_default();
     let mut builds = project.take_builds(&name, directory)?;
-    let mut stack = source::convert("skep", project, &name)?;
+    let mut stack = match &preview {
+        Some(_) => preview::convert(project, &name, directory, &mut builds)?,
+        None => source::convert("skep", project, &name, &source::Disk)?,
+    };
     let selected = select::with_dependencies(project, &stack, keys)?;
     builds
         .retain(|build| stack.services.iter().any(|service| selected.contains(&service.name) && service.image == build.image));
@@ -138,6 +142,7 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
         // The time begins after the build, which can take long.
         let later = preview.end(app).await?;
         preview::add_labels(&mut stack, later);
+        preview.confine(&mut stack);
         end = Some(later);
     }
     context.kept = if keys.is_empty() {

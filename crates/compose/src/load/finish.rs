@@ -120,7 +120,7 @@ impl Loader<'_> {
             all.into_iter().flatten().filter_map(|(name, entry)| Some((name.clone(), entry.node.scalar()?))).collect()
         };
         let mut outer = seen(service.get("environment").and_then(YamlNode::map));
-        outer.extend(variables.clone());
+        outer.extend(self.readable(variables));
         for item in service.get(key).map(YamlNode::items).unwrap_or_default() {
             let path = item.get("path").unwrap_or(item).str().unwrap_or_default();
             let needed = !matches!(item.get("required").map(|n| &n.value), Some(Value::Bool(false)));

@@ -53,12 +53,13 @@ impl Loader<'_> {
         } else {
             named.iter().map(|f| (paths.absolute(f), true)).collect()
         };
+        let outer = self.readable(source.variables);
         let mut variables = Variables::new();
         for (path, needed) in env_files {
             let shown = self.shown(&path);
             let bytes = if needed { self.bytes(&path, &item.at, &shown) } else { self.optional(&path, &item.at, &shown) };
             let Some(bytes) = bytes.flatten() else { continue };
-            match dotenv::parse_after(&shown, &bytes, source.variables, variables.clone(), false, &mut self.report) {
+            match dotenv::parse_after(&shown, &bytes, &outer, variables.clone(), false, &mut self.report) {
                 Ok(found) => variables.extend(found.into_iter().filter_map(|(name, value)| Some((name, value?)))),
                 Err(error) => self.report.error(&error.position, error.text),
             }

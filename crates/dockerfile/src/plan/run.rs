@@ -10,6 +10,9 @@ use crate::mount::{MountText, MountType};
 use crate::path::{absolute, base, clean};
 use crate::recipe::Recipe;
 
+/// Build argument that separates the cache mounts of builds.
+const CACHE_NAMESPACE: &str = "BUILDKIT_CACHE_MOUNT_NS";
+
 /// Directory in which a script from a heredoc is placed.
 const SCRIPTS: &str = "/dev/pipes";
 /// Host name of steps, unless `BUILDKIT_SANDBOX_HOSTNAME` sets another one.
@@ -100,7 +103,7 @@ impl Planner<'_> {
         }
         let network = self.network(run.network)?;
         let env = state.variables.entries();
-        let recipe = Recipe::new("run")
+        let mut recipe = Recipe::new("run")
             .texts(&args)
             .texts(&env)
             .text(&state.config.user)
@@ -109,6 +112,12 @@ impl Planner<'_> {
             .number(network as u64)
             .each(&self.request.hosts, |recipe, (name, address)| recipe.text(name).text(address))
             .each(&mounts, |recipe, mount| add_mount(recipe, mount, &inputs));
+        // Builds with caches of their own must not get the results of each other's credentials, either.
+        if let Some(space) = self.setting(CACHE_NAMESPACE)
+            && mounts.iter().any(|mount| matches!(mount.kind, StepMountKind::Secret(_) | StepMountKind::Ssh(_)))
+        {
+            recipe = recipe.text(space);
+        }
         // The history shows the arguments of the build, because they influence the result.
         let values = state.args.iter().map(|name| format!("{name}={}", state.variables.get(name).unwrap_or_default()));
         let count = Some(state.args.len()).filter(|count| *count > 0).map(|count| format!("|{count}"));
@@ -198,7 +207,7 @@ impl Planner<'_> {
             MountType::Tmpfs => (absolute(directory, &options.target), StepMountKind::Tmpfs { size: options.size }),
             MountType::Cache => {
                 let name = if options.id.is_empty() { clean(&options.target) } else { options.id.clone() };
-                let id = self.setting("BUILDKIT_CACHE_MOUNT_NS").map_or(name.clone(), |space| format!("{space}/{name}"));
+                let id = self.setting(CACHE_NAMESPACE).map_or(name.clone(), |space| format!("{space}/{name}"));
                 let sharing = options.sharing.unwrap_or_default();
                 let readonly = options.readonly;
                 let from = source.map(|source| (source, path));

@@ -4,6 +4,7 @@ mod answers;
 mod backups;
 mod images;
 mod one_host;
+mod previews;
 mod recovery;
 mod removal;
 mod second_deploy;

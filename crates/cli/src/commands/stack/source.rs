@@ -119,15 +119,15 @@ pub fn load_options(
 /// # Errors
 /// Fails as [`project`] does.
 pub fn stack(program: &str, matches: &Matches, name: &str) -> Result<Stack, Failure> {
-    convert(program, &project(matches, true)?, name)
+    convert(program, &project(matches, true)?, name, &Disk)
 }
 
 /// Converts a project to a stack and prints the warnings.
 ///
 /// # Errors
 /// Returns all errors in the files.
-pub fn convert(program: &str, project: &Project, name: &str) -> Result<Stack, Failure> {
-    let stack = project.stack(name, &Disk)?;
+pub fn convert(program: &str, project: &Project, name: &str, files: &dyn FileReader) -> Result<Stack, Failure> {
+    let stack = project.stack(name, files)?;
     if !stack.warnings.is_empty() {
         warn(&format_warnings(program, &stack.warnings));
     }

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use skep_compose::{Project, load_as_compose, with_variables};
+use skep_compose::{ComposeWarning, FileReader, Project, load_as_compose, with_variables};
 
+use super::branch::Branch;
 use super::preview;
 use crate::app::Failure;
 use crate::commands::stack::source::{self, Disk};
@@ -59,7 +60,12 @@ pub(super) fn load(matches: &Matches, argument: Option<&str>, selected: &[String
     }
     let mut options = source::load_options(files, Variables::new(), true)?;
     let directory = options.project_directory();
-    let (mut variables, warnings) = with_variables(source::environment(), &variable_files(matches, &here, &directory)?)?;
+    let (mut variables, warnings) = read_variables(matches, &here, &directory)?;
+    let mut branch = Branch::at(&directory);
+    if !named_variable_files(matches).is_empty() {
+        branch.private_variables.extend(variables.keys().cloned());
+    }
+    let disk: &dyn FileReader = if matches.given("preview") { &branch } else { &Disk };
     warnings.iter().for_each(|warning| warn(&warning.to_string()));
     if matches.given("profile") {
         variables.insert(PROFILES.to_owned(), matches.list("profile").join(","));
@@ -70,17 +76,17 @@ pub(super) fn load(matches: &Matches, argument: Option<&str>, selected: &[String
     let assumed = stack_name(chosen, None, &directory).unwrap_or_default();
     variables.insert(PROJECT_NAME.to_owned(), assumed.clone());
     options.environment = variables;
-    let mut project = load_as_compose(&options, &Disk)?;
+    let mut project = load_as_compose(&options, disk)?;
     let name = stack_name(chosen, project.name(), &directory)?;
     if name != assumed && options.files.iter().all(|file| file != "-") {
         options.environment.insert(PROJECT_NAME.to_owned(), name.clone());
-        project = load_as_compose(&options, &Disk)?;
+        project = load_as_compose(&options, disk)?;
     }
     let profiles: Vec<&String> = selected.iter().filter_map(|key| project.inactive_services().get(key)).flatten().collect();
     if !profiles.is_empty() && options.files.iter().all(|file| file != "-") {
         let active = options.environment.entry(PROFILES.to_owned()).or_default();
         active.extend(profiles.into_iter().map(|profile| format!(",{profile}")));
-        project = load_as_compose(&options, &Disk)?;
+        project = load_as_compose(&options, disk)?;
     }
     let former_name = stack_name(given, project.name(), &directory).ok().filter(|former| *former != name);
     let usual_name = stack_name(from_variable.as_deref(), project.name(), &directory).ok();
@@ -91,12 +97,27 @@ fn split<'a>(lists: impl IntoIterator<Item = &'a str>, separator: &str) -> Vec<S
     lists.into_iter().flat_map(|list| list.split(separator)).filter(|item| !item.is_empty()).map(str::to_owned).collect()
 }
 
+fn named_variable_files(matches: &Matches) -> Vec<String> {
+    let named = matches.list("env-file");
+    if named.is_empty() { split(std::env::var("COMPOSE_ENV_FILES").as_deref(), ",") } else { named.to_vec() }
+}
+
+/// Returns the variables of this process and of the files. For a preview, the files cannot read the former.
+fn read_variables(matches: &Matches, here: &Path, project: &Path) -> Result<(Variables, Vec<ComposeWarning>), Failure> {
+    let files = variable_files(matches, here, project)?;
+    if !matches.given("preview") {
+        return Ok(with_variables(source::environment(), &files)?);
+    }
+    let branch = Branch::at(project);
+    files.iter().try_for_each(|(name, _)| branch.check(&here.join(name)))?;
+    let (mut variables, warnings) = with_variables(Variables::new(), &files)?;
+    variables.extend(source::environment());
+    Ok((variables, warnings))
+}
+
 /// Returns the files that the user has named for variables. Otherwise, returns `.env` of the project and of the current directory.
 fn variable_files(matches: &Matches, here: &Path, project: &Path) -> Result<Vec<(String, Vec<u8>)>, Failure> {
-    let mut named = matches.list("env-file").to_vec();
-    if named.is_empty() {
-        named = split(std::env::var("COMPOSE_ENV_FILES").as_deref(), ",");
-    }
+    let named = named_variable_files(matches);
     if named.is_empty() {
         let mut paths = vec![project.join(".env")];
         // This file has chosen the project, so its other variables belong to it, too.
@@ -124,8 +145,13 @@ fn chosen_files(variables: &Variables) -> Vec<String> {
 
 /// Returns the files in `COMPOSE_FILE`, or those in the current directory or the nearest parent that has one.
 fn find(here: &Path, matches: &Matches) -> Result<Vec<String>, Failure> {
-    let (variables, _) = with_variables(source::environment(), &variable_files(matches, here, here)?)?;
+    let (variables, _) = read_variables(matches, here, here)?;
     let chosen = chosen_files(&variables);
+    if matches.given("preview") && chosen != chosen_files(&source::environment()) {
+        return Err(Failure::new(
+            "a preview must not use COMPOSE_FILE from a file of variables, which its branch could change: name the files with -f",
+        ));
+    }
     if !chosen.is_empty() {
         return Ok(chosen);
     }

@@ -7,15 +7,18 @@ use std::time::Duration;
 
 use futures_util::stream::{StreamExt, iter};
 use serde_json::{Value, json};
-use skep_compose::{Project, Stack};
+use skep_compose::{Project, ServiceBuild, Stack};
 use skep_options::USERNS;
 use skep_own_api::volumes::{NodeVolume, RemainingVolumes};
+use skep_types::host_access::CONFINED_LABEL;
 use skep_units::date::{Moment, parse, span, split};
 
+use super::branch::Branch;
 use super::text;
 use crate::app::{App, Failure};
 use crate::client::query;
 use crate::commands::stack::plan::{EXPIRES, NAMESPACE};
+use crate::commands::stack::source;
 use crate::grammar::Matches;
 use crate::options::filter;
 use crate::output::warn;
@@ -97,6 +100,13 @@ impl PreviewRequest {
         Ok(project.make_preview(main, &self.stack(main), &self.name, self.with_external)?)
     }
 
+    /// Lets the managers refuse each setting that reaches a node.
+    pub(super) fn confine(&self, stack: &mut Stack) {
+        if !self.with_external {
+            stack.services.iter_mut().for_each(|service| service.body["Labels"][CONFINED_LABEL] = json!("true"));
+        }
+    }
+
     /// Returns the end of a preview that is deployed now, according to a manager's clock.
     pub(super) async fn end(&self, app: &App) -> Result<Moment, Failure> {
         let info = app.client().await?.call("GET", "/info", None).await?;
@@ -113,6 +123,17 @@ impl PreviewRequest {
             self.name
         )
     }
+}
+
+/// Returns the stack of a preview, and gives its builds caches of their own. Fails if either would get other files than those of its branch.
+pub(super) fn convert(project: &Project, name: &str, directory: &Path, builds: &mut [ServiceBuild]) -> Result<Stack, Failure> {
+    let branch = Branch::at(directory);
+    let stack = source::convert("skep", project, name, &branch)?;
+    branch.check_sources(&stack, builds)?;
+    for build in builds {
+        build.options.extend(["--build-arg".to_owned(), format!("BUILDKIT_CACHE_MOUNT_NS={name}")]);
+    }
+    Ok(stack)
 }
 
 /// Adds the file with the changes for previews, if there is one beside the first file.
@@ -304,7 +325,7 @@ mod tests {
         std::fs::write(&file, text).unwrap();
         let matches = crate::commands::tests::read(&format!("up -f {} shop", file.display()));
         let project = super::super::files::load(&matches, Some("shop"), &[]).unwrap().project;
-        let mut stack = crate::commands::stack::source::convert("skep", &project, "shop-pr-1").unwrap();
+        let mut stack = source::convert("skep", &project, "shop-pr-1", &source::Disk).unwrap();
         add_labels(&mut stack, 1_000_000_000);
         let service = &stack.services[0].body;
         for body in [&stack.networks[0].body, &stack.configs[0].body, service] {
