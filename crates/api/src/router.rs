@@ -134,6 +134,7 @@ pub fn router(app: ApiState) -> Router {
         .route("/skep/v1/kept-volumes", get(node_volumes::kept))
         .route("/skep/v1/kept-volumes/{name}/{id}", delete(node_volumes::remove_kept))
         .route("/skep/v1/containers/{id}/probe", post(probe::answer))
+        .route("/skep/v1/containers/{id}/ports/{port}", post(skep::port_tunnel))
         .route("/skep/v1/paths", get(paths::describe))
         .route("/skep/v1/swarm-volumes", get(swarm_volumes::list))
         .route("/skep/v1/swarm-volumes/{name}/nodes", get(swarm_volumes::nodes_with_files))

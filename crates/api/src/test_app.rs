@@ -171,6 +171,7 @@ implement!(Containers {
     fn changes(&str) -> ApiResult<Vec<FilesystemChange>>;
     fn export(&str) -> ApiResult<Archive>;
     fn layer(&str, bool) -> ApiResult<(ContainerInfo, Archive)>;
+    fn dial(&str, u16) -> ApiResult<tokio::net::TcpStream>;
 );
 
 implement!(Execs {}

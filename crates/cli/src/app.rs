@@ -24,7 +24,7 @@ pub const DOCKER_VERSION: &str = "28.2.2";
 const SKEP_SOCKET: &str = "/run/skep/docker.sock";
 const DOCKER_SOCKET: &str = "/var/run/docker.sock";
 /// Commands that open many connections, and therefore log in only once over SSH.
-const ONE_LOGIN: [&str; 2] = ["up", "image send"];
+const ONE_LOGIN: [&str; 3] = ["up", "image send", "service forward"];
 
 /// Global flags, given before the command.
 pub const GLOBALS: &str = "

@@ -43,6 +43,8 @@ pub trait Containers: Send + Sync + 'static {
     async fn get(&self, target: &str) -> Result<ContainerInfo>;
     /// Returns the ports on which a container serves others, with their answers. There are none without a network of its own.
     async fn probe(&self, container: &str, request: &ProbeRequest) -> Result<PortAnswers>;
+    /// Connects to a TCP port of a container, from within its network.
+    async fn dial(&self, container: &str, port: u16) -> Result<tokio::net::TcpStream>;
     /// Creates a container and returns its ID.
     async fn create(&self, request: CreateContainer) -> Result<String>;
     /// Starts a container.

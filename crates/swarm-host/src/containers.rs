@@ -88,6 +88,10 @@ impl Containers for SwarmHost {
         crate::not_offered()
     }
 
+    async fn dial(&self, _: &str, _: u16) -> Result<tokio::net::TcpStream> {
+        crate::not_offered()
+    }
+
     async fn list(&self) -> Result<Vec<ContainerInfo>> {
         let nodes: BTreeSet<NodeId> = jobs::all(&*self.store()?).map(|job| job.node).collect();
         let mut all = Vec::new();

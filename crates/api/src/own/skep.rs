@@ -86,7 +86,7 @@ use skep_types::control::AdvertiseFrom;
 use skep_types::control::{ControlRequest, ControlResponse, RestoreRequest, SwarmStatus};
 use skep_types::underlay::TunnelStage;
 use skep_types::{Time, hostport};
-use tokio::io::DuplexStream;
+use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::request::typed;
 use crate::body::JsonBody;
@@ -223,8 +223,20 @@ pub(crate) async fn node_tunnel(State(app): State<ApiState>, Path(node): Path<St
     join(request, app.cluster.network_tunnel(&node)).await
 }
 
+/// Opens a connection to a TCP port of a container on this host.
+pub(crate) async fn port_tunnel(
+    State(app): State<ApiState>,
+    Path((id, port)): Path<(String, u16)>,
+    request: Request,
+) -> Handled {
+    join(request, app.containers.dial(&id, port)).await
+}
+
 /// Connects the client's connection to `far`.
-async fn join(mut request: Request, far: impl Future<Output = ApiResult<DuplexStream>>) -> Handled {
+async fn join(
+    mut request: Request,
+    far: impl Future<Output = ApiResult<impl AsyncRead + AsyncWrite + Send + 'static>>,
+) -> Handled {
     let hijack = Hijack::new(&mut request);
     if !hijack.is_upgrade() {
         return Err(ApiError::invalid("a tunnel requires a connection upgrade (headers Connection: Upgrade, Upgrade: tcp)"));

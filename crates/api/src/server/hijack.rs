@@ -15,7 +15,7 @@ use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use skep_engine_api::{AgentConnection, Stdio};
 use skep_types::host::LogRecord;
-use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, WriteHalf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, WriteHalf};
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -185,7 +185,7 @@ async fn while_connected<T>(client: &mut (impl AsyncWrite + Unpin), next: impl F
 }
 
 /// Copies data between a client and a tunnel, until both have closed their sides or one of them is gone.
-pub(crate) async fn relay(client: Box<dyn AgentConnection>, tunnel: DuplexStream) -> std::io::Result<()> {
+pub(crate) async fn relay(client: Box<dyn AgentConnection>, tunnel: impl AsyncRead + AsyncWrite) -> std::io::Result<()> {
     let (mut from_client, mut to_client) = tokio::io::split(client);
     let (mut from_tunnel, mut to_tunnel) = tokio::io::split(tunnel);
     let send = async {

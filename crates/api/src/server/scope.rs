@@ -109,6 +109,7 @@ fn redirect(method: &Method, path: &str, container: &str, owns: impl Fn(&str) ->
         ["_ping"] => Some(path.to_owned()),
         ["containers", _, call] if allowed(&CONTAINER_CALLS, call) => Some(format!("/containers/{container}/{call}")),
         ["skep", "v1", "containers", _, "probe"] => Some(format!("/skep/v1/containers/{container}/probe")),
+        ["skep", "v1", "containers", _, "ports", port] => Some(format!("/skep/v1/containers/{container}/ports/{port}")),
         ["exec", id, call] if allowed(&EXEC_CALLS, call) && owns(id) => Some(path.to_owned()),
         _ => None,
     }

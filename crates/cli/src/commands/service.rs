@@ -3,6 +3,7 @@
 mod autoscale;
 mod create;
 mod flags;
+mod forward;
 mod inside;
 mod list;
 mod lists;
@@ -128,6 +129,7 @@ pub const GROUP: Command = Command::group(
             "service exec web.2 env",
             "service exec agent.worker1 cat /etc/hosts",
         ]),
+        forward::FORWARD,
         Command::new(
             "attach",
             "[OPTIONS] SERVICE[.SLOT]",

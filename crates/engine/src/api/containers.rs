@@ -9,6 +9,7 @@ use skep_engine_api::{
 };
 use skep_types::answers::{PortAnswers, ProbeRequest};
 use skep_types::container::{ContainerInfo, CreateContainer, PathStat};
+use skep_types::control::{Code, ControlError};
 use skep_types::host::{LogOptions, LogRecord};
 use skep_types::metrics::HostCounters;
 use skep_types::usage::{FilesystemChange, HostLoad, LoadFilter, LoadHistory, NewLimits, Process, ProcessTable, Usage};
@@ -73,6 +74,12 @@ impl Containers for LocalObjects {
     async fn probe(&self, container: &str, request: &ProbeRequest) -> Result<PortAnswers> {
         let info = Containers::get(self, container).await?;
         Ok(self.0.net.probe(&info.id, info.pid, request).await)
+    }
+
+    async fn dial(&self, container: &str, port: u16) -> Result<tokio::net::TcpStream> {
+        let info = Containers::get(self, container).await?;
+        let failed = |why| ControlError::new(Code::Conflict, format!("connect to TCP port {port} of {}: {why}", info.name));
+        self.0.net.dial(&info.id, info.pid, port).await.map_err(failed)
     }
 
     async fn list(&self) -> Result<Vec<ContainerInfo>> {

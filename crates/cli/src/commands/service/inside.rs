@@ -82,7 +82,7 @@ async fn resolve(client: &Client, argument: &str) -> Result<(Vec<RunningTask>, N
 }
 
 /// Returns the endpoint of the first task that an argument refers to.
-async fn first(app: &App, argument: &str) -> Result<App, Failure> {
+pub(super) async fn first(app: &App, argument: &str) -> Result<App, Failure> {
     let (running, _) = resolve(app.client().await?, argument).await?;
     Ok(app.at_task(&running[0].id))
 }

@@ -134,9 +134,29 @@ fn laptop_deploys_to_fresh_servers_with_one_login_for_each_command() {
     await_page(w, "first");
     println!("From the first command to valid HTTPS on three hosts: {:.1?}, of which skep up: {up:.1?}", begin.elapsed());
 
+    private_port_comes_to_the_laptop(w);
     build_on_the_laptop(w);
     interrupted_transfer_continues(w);
     mistakes_name_the_next_step(w);
+}
+
+fn private_port_comes_to_the_laptop(w: &mut Testbed) {
+    fails(w, LAPTOP, "skep -c prod service forward shop_db 5432", &["no program listens on it: use 6379"]);
+    ok(w, LAPTOP, "skep -c prod service forward shop_db 16379:6379 > ../forward.log 2>&1 & forward=$!");
+    let await_answer = |w: &mut Testbed| {
+        wait("the database", || {
+            let (_, answer) = w.run(LAPTOP, "redis-cli -p 16379 ping; cat ../forward.log");
+            that(answer.starts_with("PONG"), answer)
+        });
+    };
+    await_answer(w);
+    ok(w, LAPTOP, "head -c 3000000 /dev/urandom > ../value && redis-cli -p 16379 -x set big < ../value");
+    ok(w, LAPTOP, "redis-cli -p 16379 --raw get big | cmp -n 3000000 - ../value && redis-cli -p 16379 del big");
+    fails(w, LAPTOP, "skep -c prod service forward shop_db 16379:6379", &["choose another port"]);
+    ok(w, SERVER, "skep service update -q --force shop_db");
+    await_answer(w);
+    ok(w, LAPTOP, "kill $forward");
+    await_no_login(w);
 }
 
 fn build_on_the_laptop(w: &mut Testbed) {
