@@ -4,7 +4,8 @@ use std::path::Path;
 
 use skep_image::ImageBuilder;
 
-use super::{busybox, with_program};
+use super::wordpress::bytes;
+use super::{busybox, libraries, with_program};
 use crate::program;
 
 /// Runs a script as the owner of the directory `$1`.
@@ -65,7 +66,11 @@ pub fn postgres(bin: &Path) -> Option<ImageBuilder> {
 #[must_use]
 pub fn gitea(server: &Path) -> Option<ImageBuilder> {
     let git = program("git")?;
-    let mut image = with_program(with_program(busybox()?, server), &git).link("/bin/gitea", &server.to_string_lossy());
+    // The program may be below a home directory, which the user of the container could not enter.
+    let mut image = with_program(busybox()?, &git).file("/bin/gitea", bytes(server), 0o755);
+    for library in libraries(server) {
+        image = image.file(&library, bytes(Path::new(&library)), 0o755);
+    }
     for name in ["git-receive-pack", "git-upload-pack"] {
         image = image.link(&format!("/bin/{name}"), &git.to_string_lossy());
     }

@@ -39,7 +39,7 @@ services:
     volumes: ["db:/var/lib/mysql"]
 volumes: {uploads: {}, db: {}}
 END
-printf 'FROM wordpress:6\nCOPY rows.php /var/www/html/\nRUN install -d -o www-data /var/www/html/wp-content/uploads\n' > /srv/blog/Dockerfile
+printf 'FROM wordpress:6\nCOPY rows.php /var/www/html/\nRUN mkdir -m 777 /var/www/html/wp-content/uploads\n' > /srv/blog/Dockerfile
 cat > /srv/blog/rows.php <<'END'
 <?php require 'wp-load.php';
 if (isset($_POST['title']) && !wp_insert_post(['post_title' => $_POST['title']])) http_response_code(500);
@@ -271,6 +271,9 @@ mod long {
         four_commands(&mut bed);
         let mut visitors =
             [Application::WordPress, Application::Gitea].map(|application| Visitor { application, tries: 0, rows: Vec::new() });
+        // A failover may lose the last minute, and the visitors need the accounts.
+        let installed = Instant::now();
+        visit_until(&mut bed, &mut visitors, SERVERS[0], |_, _| that(installed.elapsed() > FORECAST.1, "too early"));
         for (host, survivor) in SERVERS.iter().zip(SERVERS.iter().cycle().skip(1)) {
             host_loses_power(&mut bed, &mut visitors, host, survivor);
         }
