@@ -40,8 +40,8 @@ fn ports(text: &str) -> Result<(u16, u16), Failure> {
 async fn connect(app: &App, service: &str, port: u16) -> Result<RawConnection, Failure> {
     let task = inside::first(app, service).await?;
     match task.unversioned().hijack(&format!("/skep/v1/containers/task/ports/{port}"), None).await {
-        Err(ClientError::Refused { status: 403, message, .. }) if message.ends_with("for the container of a task") => {
-            Err(Failure::new(format!("forward a port of {service}: the node of its task runs 0.2.0: upgrade it")))
+        Err(ClientError::Refused { status: 403, message, .. }) => {
+            Err(Failure::new(format!("forward a port of {service}: {message}. If its node runs 0.2.0, upgrade it")))
         }
         result => Ok(result?),
     }
