@@ -227,20 +227,24 @@ fn host_loses_power(w: &mut Testbed, visitors: &mut [Visitor], host: &str, survi
 /// Returns rows, files, a secret and a certificate.
 fn contents(w: &mut Testbed, host: &str) -> Vec<String> {
     let at = address(host);
+    let page = "https://blog.test/rows.php";
     vec![
         format!("{:?}", Application::WordPress.rows(w, host)),
         format!("{:?}", Application::Gitea.rows(w, host)),
         answer(w, &format!("{CURL} {at}:8080/wp-content/uploads/bee")),
         answer(w, &format!("{CURL} {at}:3000/api/v1/repos/keeper/hive/raw/README.md")),
         ok(w, host, "skep service exec git_server cat /run/secrets/password"),
-        answer(w, &format!("{CURL} --cacert root.pem --resolve blog.test:443:{at} -w '%{{certs}}' https://blog.test/rows.php")),
+        answer(
+            w,
+            &format!("{CURL} --cacert root.pem --resolve blog.test:443:{at} -w '%{{certs}}' {page} | grep 'Serial Number'"),
+        ),
     ]
 }
 
 fn all_hosts_are_lost(w: &mut Testbed) {
     let first = SERVERS[0];
     let before = contents(w, first);
-    ok(w, first, "for volume in $(skep volume ls --swarm -q | sort -u); do skep volume backup $volume || exit; done | cat");
+    ok(w, first, "skep volume ls --swarm -q | xargs -n 1 skep volume backup");
     for host in SERVERS {
         w.power_off(host);
     }
