@@ -122,21 +122,33 @@ impl Lan {
         self.apply(&inner, &address_steps(own, gateway))
     }
 
+    /// Returns the address that a host or its router has on the bridge now.
+    ///
+    /// # Errors
+    /// The host is off, or the kernel rejects an operation.
+    pub fn present_address(&self, config: &PlaygroundConfig, host: &PlaygroundHost) -> Result<Ipv4Addr, PlaygroundError> {
+        check_on(config, host)?;
+        let failed = |e| PlaygroundError::host(format!("read the addresses of {}", host.name), e);
+        let second = second_address(config, host);
+        Ok(if self.net.found(&config.edge(host)).map_err(failed)?.mtus.contains_key(&second) { second } else { host.address })
+    }
+
     /// Gives a host or its router another address on the bridge, or its first one again. Returns that address.
     ///
     /// # Errors
     /// The host is off, or the kernel rejects an operation.
     pub fn readdress(&self, config: &PlaygroundConfig, host: &PlaygroundHost) -> Result<Ipv4Addr, PlaygroundError> {
-        check_on(config, host)?;
+        let old = self.present_address(config, host)?;
+        let new = if old == host.address { second_address(config, host) } else { host.address };
         let edge = config.edge(host);
-        let found =
-            self.net.found(&edge).map_err(|e| PlaygroundError::host(format!("read the addresses of {}", host.name), e))?;
-        let second = config.address(host.address.octets()[3] + MOVED);
-        let [old, new] = if found.mtus.contains_key(&second) { [second, host.address] } else { [host.address, second] };
         self.apply(
             &edge,
             &[NetworkStep::DelAddress(LinkAddress { dev: INTERFACE.to_owned(), net: Ipv4Net::new(old, 24).into() })],
         )?;
         self.apply(&edge, &address_steps(new, config.machine())).map(|()| new)
     }
+}
+
+fn second_address(config: &PlaygroundConfig, host: &PlaygroundHost) -> Ipv4Addr {
+    config.address(host.address.octets()[3] + MOVED)
 }

@@ -295,6 +295,7 @@ async fn deploy(app: &App, matches: &Matches, directory: &Path, prepared: Prepar
     }
     if let Some(known) = known_losses {
         losses::warn_about_new(app, &stack, &known).await;
+        losses::warn_about_plain_traffic(app).await;
     }
     Ok(None)
 }

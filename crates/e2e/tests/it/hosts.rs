@@ -80,7 +80,7 @@ fn new_machine_joins_with_user_data(w: &mut Testbed) {
 
 fn two_hosts_are_added_once(w: &mut Testbed) {
     // Nodes also change while they begin to encrypt, which their public addresses call for.
-    ok(w, "node1", "skep swarm update --encryption never");
+    assert!(ok(w, "node1", "skep swarm update --encryption never").contains("192.0.2.11 is a public address"));
     let add = "skep host add --label zone=a root@192.0.2.12 root@192.0.2.13";
     let planned = ok(w, "node1", &format!("{add} --dry-run"));
     assert!(planned.contains("can be added: install Skep, join the swarm"), "{planned}");

@@ -168,7 +168,9 @@ async fn status(playground: &Playground) {
             (None, _) => "-",
         };
         let socket = host.socket(&playground.place);
-        say(format_args!("{:<12} {:<14} {daemon:<9} {swarm:<16} {}", host.name, host.address, socket.display()));
+        // A host without power starts with its first address.
+        let address = playground.lan.present_address(&playground.place, host).unwrap_or(host.address);
+        say(format_args!("{:<12} {address:<14} {daemon:<9} {swarm:<16} {}", host.name, socket.display()));
     }
     if let Some(first) = playground.hosts.first() {
         say(format_args!("\nAll hosts as one Docker host: {}", first.swarm_socket(&playground.place).display()));

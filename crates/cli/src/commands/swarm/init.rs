@@ -1,12 +1,13 @@
 //! `swarm init`, `join`, `leave` and `update`.
 
 use serde_json::{Value, json};
+use skep_types::underlay::is_public;
 
 use super::{alerts, change_spec, changes_spec, pem, send_spec, tokens};
 use crate::app::{App, Failure};
 use crate::client::{RequestRefusal, query};
 use crate::grammar::Matches;
-use crate::output::print;
+use crate::output::{print, warn};
 
 /// Builds the request body for creating a swarm.
 fn init_body(matches: &Matches) -> Result<Value, Failure> {
@@ -114,11 +115,25 @@ pub(super) async fn update(app: &App, matches: &Matches) -> Result<u8, Failure> 
     change_spec(&mut spec, matches)?;
     send_spec(client, &swarm, &spec, "").await?;
     print("Swarm updated.\n")?;
+    if matches.text("encryption") == Some("never") {
+        warn_about_public_addresses(&client.call("GET", "/nodes", None).await?);
+    }
     if !locked && spec["EncryptionConfig"]["AutoLockManagers"] == true {
         let key = client.call("GET", "/swarm/unlockkey", None).await?;
         print(&tokens::unlock_text(app, key["UnlockKey"].as_str().unwrap_or_default()))?;
     }
     Ok(0)
+}
+
+fn warn_about_public_addresses(nodes: &Value) {
+    let nodes = nodes.as_array().map(Vec::as_slice).unwrap_or_default();
+    let mut addresses = nodes.iter().filter_map(|node| node["Status"]["Addr"].as_str()?.parse().ok());
+    if let Some(public) = addresses.find(|address| is_public(*address)) {
+        warn(&format!(
+            "WARNING: {public} is a public address, so others may read and forge the traffic of containers between the nodes. \
+             To prevent that, use --encryption auto"
+        ));
+    }
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
-//! Warns if a deploy has made a service depend on a single host.
+//! Warns if a deploy has made a service depend on a single host, or lets it run without the encryption that its swarm needs.
 
 use std::collections::BTreeSet;
 
 use skep_compose::Stack;
-use skep_own_api::swarm::{Failures, LossProblem};
+use skep_own_api::swarm::{Encryption, Failures, LossProblem, Status};
 
 use crate::app::App;
 use crate::output::warn;
@@ -18,6 +18,16 @@ pub(super) async fn warn_about_new(app: &App, stack: &Stack, known: &Failures) {
     let Some(current) = read(app).await else { return };
     for line in new_problems(known, &current, |name| stack.services.iter().any(|service| service.name == name)) {
         warn(&line);
+    }
+}
+
+/// Warns while the nodes need encryption and do not have it. A daemon that cannot say must not fail the deploy.
+pub(super) async fn warn_about_plain_traffic(app: &App) {
+    let status = app.unversioned().get_as::<Status>("/skep/v1/swarm/status").await;
+    if status.is_ok_and(|status| status.encryption == Some(Encryption::Starting)) {
+        warn(
+            "WARNING: the traffic between the nodes is not encrypted yet. If that lasts, skep why names the node that it waits for",
+        );
     }
 }
 
