@@ -95,6 +95,8 @@ fn second_swarm_is_offered_the_backups_and_deletes_none() {
     let _ = trial("volume restore shop_data --key skep-recovery.key").ok();
     // The node reports the volume a moment later, and the question stays until then.
     wait("the deploy", || that(trial("up").code == 0, "refused"));
+    // The container is paused for a moment during its first backup.
+    shop.bed.await_text("worker1", "skep why shop_db", "the last one is from");
     assert_eq!(trial("service exec shop_db cat /d/rows").ok(), "orders");
     let _ = trial("service exec shop_db rm /d/rows").ok();
     let _ = trial("volume backup shop_data").ok();
