@@ -1,6 +1,6 @@
 //! Finds what the services of a project use from outside of their stack. Settings that are not known to be harmless count as such.
 //!
-//! This names the usual cases with their position, before anything is built. The managers have the last word on settings that reach a node.
+//! This names the usual cases with their position, before anything is built. The managers check all settings that reach a node.
 
 use std::collections::BTreeSet;
 

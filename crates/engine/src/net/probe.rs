@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use skep_netplan::sandbox::DNS_ADDR;
 use skep_types::answers::{Answer, PortAnswers, ProbeRequest, listeners};
 use tokio::net::TcpStream;
 
@@ -41,7 +42,7 @@ impl NetworkManager {
             sockets_of(pid).await.into_iter().map(|socket| (socket.port(), socket)).collect();
         let Some(socket) = sockets.get(&port) else {
             // The name server of the network has a socket there, too.
-            let own = sockets.values().filter(|socket| socket.ip() != Ipv4Addr::new(127, 0, 0, 11));
+            let own = sockets.values().filter(|socket| socket.ip() != DNS_ADDR);
             let others: Vec<String> = own.take(MAX_PORTS).map(|socket| socket.port().to_string()).collect();
             let next = if others.is_empty() { "check its log".to_owned() } else { format!("use {}", others.join(" or ")) };
             return Err(format!("no program listens on it: {next}"));

@@ -174,11 +174,15 @@ pub(super) fn check_apart(store: &Store, spec: &ServiceSpec, id: Option<ServiceI
 
 /// Finds a volume of the swarm socket that a spec adds. Services of earlier releases keep those that they have.
 fn newly_mounted<'a>(store: &'a Store, spec: &ServiceSpec, id: Option<ServiceId>) -> Option<(&'a Node, &'a String)> {
-    spec.task.container.mounts.first()?;
+    if spec.task.container.mounts.is_empty() {
+        return None;
+    }
     let mut new = VolumeNames::default();
     new.add(spec, id.unwrap_or(ServiceId(0)));
     let mut old = VolumeNames::default();
-    id.and_then(|id| store.service(id)).into_iter().for_each(|service| old.add(&service.spec, service.id));
+    if let Some(service) = id.and_then(|id| store.service(id)) {
+        old.add(&service.spec, service.id);
+    }
     store.nodes().find_map(|node| {
         let names = &node.description.volumes.as_ref()?.of_socket;
         Some((&**node, names.iter().find(|name| new.contains(name) && !old.contains(name))?))

@@ -42,7 +42,7 @@ impl Branch {
             || path.ancestors().take_while(|above| *above != common).filter(|above| is_repository(above)).last();
         let checkout = if common == self.root { Some(common) } else { other_checkout() };
         let base = checkout.unwrap_or(common);
-        // A path that does not exist gives nothing away.
+        // A missing path cannot expose a file.
         let (Ok(target), Ok(real_base)) = (written.canonicalize(), base.canonicalize()) else { return Ok(()) };
         let inner = target.strip_prefix(real_base).ok();
         let has_no_link = inner.is_some() && inner == path.strip_prefix(base).ok();

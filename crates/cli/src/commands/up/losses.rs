@@ -21,7 +21,7 @@ pub(super) async fn warn_about_new(app: &App, stack: &Stack, known: &Failures) {
     }
 }
 
-/// Warns while the nodes need encryption and do not have it. A daemon that cannot say must not fail the deploy.
+/// Warns while the nodes need encryption and do not have it. A failed request must not fail the deploy.
 pub(super) async fn warn_about_plain_traffic(app: &App) {
     let status = app.unversioned().get_as::<Status>("/skep/v1/swarm/status").await;
     if status.is_ok_and(|status| status.encryption == Some(Encryption::Starting)) {
