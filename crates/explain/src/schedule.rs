@@ -49,14 +49,16 @@ pub fn is_paused(service: &Value) -> bool {
     skep_options::is_pause(label(service, skep_options::SCHEDULE_PAUSE))
 }
 
-/// Formats the time of the next run, which is in the local time of a zone: `at 03:00 Europe/Berlin, in 6 hours`. A time on another day has a date.
+/// Formats the time of the next run, which is in the local time of a zone: `at 03:00 Europe/Berlin (02:00 UTC), in 6 hours`. All other
+/// times are in UTC. A time on another day has a date.
 pub(crate) fn next_time(local: &str, zone: &str, now: Moment) -> Option<String> {
     let wait = parse(local)? - now;
     let (date, time) = local.split_once('T')?;
     let time = time.get(..8)?;
     let time = time.strip_suffix(":00").filter(|short| short.len() == 5).unwrap_or(time);
     let day = if wait < DAY { String::new() } else { format!("on {date} ") };
-    Some(format!("{day}at {time} {zone}, in {}", span(wait.max(0)).to_lowercase()))
+    let utc = if zone == "UTC" { String::new() } else { format!(" ({})", clock(local, now)) };
+    Some(format!("{day}at {time} {zone}{utc}, in {}", span(wait.max(0)).to_lowercase()))
 }
 
 /// Says when a job runs next. `None` if it has no schedule.
@@ -169,7 +171,8 @@ mod tests {
         let run = json!({"Outcome": "succeeded", "StartedAt": "2026-11-20T02:00:00Z", "EndedAt": "2026-11-20T02:12:30Z"});
         let labels = json!({"skep.schedule": "0 3 * * *", "skep.schedule.zone": "Europe/Berlin"});
         let backup = job(&labels, &json!({"NextRun": "2026-11-21T03:00:00+01:00", "Runs": [run]}));
-        let expected = "backup: next run at 03:00 Europe/Berlin, in 6 hours; the last took 12 minutes and succeeded.";
+        let expected =
+            "backup: next run at 03:00 Europe/Berlin (02:00 UTC), in 6 hours; the last took 12 minutes and succeeded.";
         assert_eq!(lines(&backup, at("2026-11-20T20:00:00Z")), [expected]);
         assert!(lines(&backup, at("2026-11-18T20:00:00Z"))[0].contains("next run on 2026-11-21 at 03:00"));
         assert!(is_idle(&backup) && !has_failed(&backup));
