@@ -84,6 +84,18 @@ fn uncovered(mount: &Value) -> Option<String> {
     Some(format!("{target} {cause}"))
 }
 
+/// Says that a service has no backup until its first time. Only `skep up` makes one at once: it has asked whether an empty volume should be
+/// restored instead, whose backup would otherwise become the latest one.
+#[must_use]
+pub fn first_backup(service: &Value) -> Option<String> {
+    let mounts = service.pointer("/Spec/TaskTemplate/ContainerSpec/Mounts")?.as_array()?;
+    let is_backed_up = |mount: &&Value| mount["Type"] == "volume" && mount["ReadOnly"] != true && uncovered(mount).is_none();
+    let volume = mounts.iter().filter(is_backed_up).map(|mount| text(mount, "/Source")).find(|name| !name.contains("{{"))?;
+    let is_waiting = service["Backup"].is_object() && items(service).next().is_none();
+    is_waiting
+        .then(|| format!("{volume} has no backup before the first scheduled one. To make one now: skep volume backup {volume}"))
+}
+
 /// Returns the lines about the backups of a service. There are none for services without a schedule for them.
 pub(crate) fn lines(service: &Value, now: Moment) -> Vec<String> {
     if !service["Backup"].is_object() {
@@ -91,6 +103,7 @@ pub(crate) fn lines(service: &Value, now: Moment) -> Vec<String> {
     }
     let mut lines: Vec<String> = items(service).map(|(name, item)| line(name, item, now)).collect();
     lines.extend(not_backed_up(&service["Spec"]).iter().map(|text| format!("  Not in the backups: {text}")));
+    lines.extend(first_backup(service).map(|text| format!("  {text}")));
     let zone = service["Spec"]["Labels"][ZONE].as_str().unwrap_or("UTC");
     // After a failure, the next attempt has its own time.
     if items(service).next().is_none() || items(service).any(|(_, item)| item["NextAttempt"].is_null()) {
@@ -124,6 +137,8 @@ mod tests {
         assert_eq!(targets, ["/uploads", "/anonymous", "/nas"]);
         let why = lines(&json!({"Spec": spec, "Backup": {}}), 0);
         assert!(why[0].starts_with("  Not in the backups: /uploads is a bind mount of /srv/uploads"), "{why:?}");
+        assert!(why[3].ends_with("To make one now: skep volume backup pg"), "{why:?}");
+        assert_eq!(first_backup(&json!({"Spec": spec, "Backup": {"Volumes": {"pg": {}}}})), None);
         spec["Labels"][DUMP] = "pg_dump".into();
         assert_eq!(not_backed_up(&spec), [""; 0]);
     }

@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 use skep_units::date::{Moment, parse, span};
 use skep_units::text::printable;
 
-pub use backups::not_backed_up;
+pub use backups::{first_backup, not_backed_up};
 pub use describe::{is_busy, service, task};
 pub use failures::{SoleNodes, failures};
 pub use many::listed;
@@ -119,6 +119,17 @@ pub fn notices(nodes: &[Value]) -> Vec<String> {
     lines
 }
 
+/// Returns the advice for a swarm whose only manager hears from no worker. Workers know no other way to it than its last address.
+#[must_use]
+pub fn lost_workers(nodes: &[Value]) -> Option<String> {
+    let (managers, workers): (Vec<&Value>, Vec<&Value>) = nodes.iter().partition(|node| node["ManagerStatus"].is_object());
+    let [manager] = managers[..] else { return None };
+    let (name, addr) = (text(manager, "/Description/Hostname"), text(manager, "/ManagerStatus/Addr"));
+    (!workers.is_empty() && workers.iter().all(|node| node["Status"]["State"] == "down")).then(|| {
+        format!("No worker reaches {name}. If its address has changed, run `skep swarm renew {addr}` on each of them.")
+    })
+}
+
 /// True if the tasks of a service with this spec run to completion.
 #[must_use]
 pub fn is_job(spec: &Value) -> bool {
@@ -169,5 +180,15 @@ mod tests {
         let node = |host, state, message: &str| json!({"Description": {"Hostname": host}, "Status": {"State": state, "Message": message}});
         let nodes = [node("a", "ready", ""), node("b", "ready", "no free address"), node("c", "down", "heartbeat failure")];
         assert_eq!(notices(&nodes), ["node b: no free address"]);
+    }
+
+    #[test]
+    fn only_manager_without_workers_names_their_way_back() {
+        let manager = json!({"ManagerStatus": {"Addr": "10.0.0.9:2377"}});
+        let worker = |state| json!({"Status": {"State": state}});
+        let advice = lost_workers(&[manager.clone(), worker("down")]);
+        assert!(advice.is_some_and(|advice| advice.contains("skep swarm renew 10.0.0.9:2377")));
+        assert_eq!(lost_workers(&[manager.clone(), worker("down"), worker("ready")]), None);
+        assert_eq!(lost_workers(&[manager]), None);
     }
 }

@@ -294,15 +294,17 @@ pub(crate) async fn warnings(app: &ApiState, spec: &ServiceSpec, service: impl T
     let selinux = "the SELinux context has no effect on nodes without SELinux, and nodes with SELinux reject it";
     let selinux = labelled.then(|| selinux.to_owned());
     let has = |start| spec.labels.keys().any(|key| key.starts_with(start));
-    let stored = match has(SCHEDULE) || has(SCALE) || has("traefik.") {
+    let stored = match has(SCHEDULE) || has(SCALE) || has(skep_options::backup::BACKUP) || has("traefik.") {
         // The service was written, so a failure of this request must not become the response.
         true => fetch(app, ControlRequest::GetService { target: service.to_string() }).await.unwrap_or_default(),
         false => Vec::new(),
     };
-    let schedule = stored.first().and_then(|stored| schedule_json::notice(&shown(stored, &[], false), clock::now()));
+    let json = stored.first().map(|stored| shown(stored, &[], false));
+    let schedule = json.as_ref().and_then(|json| schedule_json::notice(json, clock::now()));
+    let backups = backup_json::warnings(spec).into_iter().chain(json.as_ref().and_then(skep_explain::first_backup));
     let scale = stored.first().and_then(|stored| scale_json::notice(spec, stored));
     let volumes = volume_warnings(app, spec).await.unwrap_or_default();
-    let all = selinux.into_iter().chain(schedule).chain(scale).chain(backup_json::warnings(spec)).chain(volumes);
+    let all = selinux.into_iter().chain(schedule).chain(scale).chain(backups).chain(volumes);
     // Only the managers translate the labels of Traefik.
     let translated = stored
         .first()

@@ -165,6 +165,7 @@ async fn all(app: &App, client: &Client) -> Result<u8, Failure> {
         print(&format!("No problems: all services run ({count}), and all nodes are ready ({}).\n", nodes.len()))?;
     }
     print(&found.iter().map(|explanation| explanation.text(now())).collect::<Vec<_>>().join("\n"))?;
+    print(&skep_explain::lost_workers(&nodes).map(|advice| advice + "\n").unwrap_or_default())?;
     print(&hosts::failed_probe(app, &tasks).await.unwrap_or_default())?;
     print(&warnings)?;
     print(&full_disks(app, &troubled).await)?;
