@@ -260,8 +260,6 @@ fn tunnels(host: &dyn NetHost, seen: &mut Observations) {
 fn mesh(host: &dyn NetHost, instance: Instance, member: &SwarmMember) -> Option<BTreeMap<Ipv4Addr, u32>> {
     let own = member.plane.ingress.as_ref().and(member.plane.ingress_addr)?;
     let (link, full) = (instance.mesh(), member.mesh_mtu());
-    let mut left: BTreeSet<Ipv4Addr> = member.plane.peers.iter().filter_map(|peer| peer.on_ingress()).collect();
-    let mut out = BTreeMap::new();
     let ask = |left: &BTreeSet<Ipv4Addr>, size: u32| {
         let asked: Vec<(Mac, Ipv4Addr)> = left.iter().map(|a| (Mac::of(*a), *a)).collect();
         host.answers(&link, (Mac::of(own), own), &asked, size).unwrap_or_else(|error: KernelError| {
@@ -269,23 +267,44 @@ fn mesh(host: &dyn NetHost, instance: Instance, member: &SwarmMember) -> Option<
             BTreeSet::new()
         })
     };
-    let mut sizes = vec![full];
-    // Test the smallest size first: peers that do not answer it are unreachable.
-    sizes.extend(SIZES.iter().filter(|s| **s < full));
-    let some = ask(&left, full);
-    out.extend(some.iter().map(|a| (*a, full)));
-    left.retain(|a| !some.contains(a));
-    if left.is_empty() {
-        return Some(out);
-    }
+    Some(largest(member.plane.peers.iter().filter_map(|peer| peer.on_ingress()).collect(), full, ask))
+}
+
+/// Searches the largest size up to `full` that each peer answers. `ask` sends probes of one size.
+fn largest(
+    peers: BTreeSet<Ipv4Addr>,
+    full: u32,
+    mut ask: impl FnMut(&BTreeSet<Ipv4Addr>, u32) -> BTreeSet<Ipv4Addr>,
+) -> BTreeMap<Ipv4Addr, u32> {
+    let mut found = BTreeMap::new();
+    let mut ask = |peers: &BTreeSet<Ipv4Addr>, size| if peers.is_empty() { BTreeSet::new() } else { ask(peers, size) };
+    let mut left = peers;
+    found.extend(ask(&left, full).into_iter().map(|addr| (addr, full)));
+    left.retain(|addr| !found.contains_key(addr));
+    // Peers that do not answer the smallest size are unreachable.
     left = ask(&left, SIZES[SIZES.len() - 1]);
-    for size in sizes.into_iter().skip(1) {
-        if left.is_empty() {
-            break;
-        }
-        let some = ask(&left, size);
-        out.extend(some.iter().map(|a| (*a, size)));
-        left.retain(|a| !some.contains(a));
+    let limited = left.clone();
+    for size in SIZES.into_iter().filter(|size| *size < full) {
+        found.extend(ask(&left, size).into_iter().map(|addr| (addr, size)));
+        left.retain(|addr| !found.contains_key(addr));
     }
-    Some(out)
+    // A busy host also loses probes, whatever their size. It has just answered, so a limit is real only if it shows again.
+    found.extend(ask(&limited, full).into_iter().map(|addr| (addr, full)));
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lost_probes_are_not_taken_for_a_smaller_mtu() {
+        let [busy, narrow, gone] = [1, 2, 3].map(Ipv4Addr::from_bits);
+        let mut calls = 0;
+        let ask = |peers: &BTreeSet<Ipv4Addr>, size| {
+            calls += 1;
+            peers.iter().copied().filter(|peer| (*peer == busy && calls > 1) || (*peer == narrow && size <= 1330)).collect()
+        };
+        assert_eq!(largest([busy, narrow, gone].into(), 1390, ask), [(busy, 1390), (narrow, 1330)].into());
+    }
 }
