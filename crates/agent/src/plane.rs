@@ -20,7 +20,7 @@ use tokio::sync::{Notify, watch};
 use crate::entry::{self, EntryTarget};
 use crate::lag::{Lag, Part};
 use crate::stored::TaskFiles;
-use crate::underlay::avoiding;
+use crate::underlay::{Avoided, avoiding};
 use crate::{Attachments, Executor};
 
 /// Delay before a failed update is repeated.
@@ -65,7 +65,7 @@ struct PlaneTarget {
     /// Reports of other nodes about their tasks.
     reports: BTreeMap<NodeId, Gossip>,
     /// Peers that do not answer probes.
-    silent: BTreeSet<NodeId>,
+    avoided: Avoided,
     /// The manager of the present session has sent `plane`, or has had time to replace it.
     is_current: bool,
 }
@@ -87,12 +87,12 @@ impl PlaneTarget {
     fn effective(&self) -> Option<DataPlane> {
         let plane = self.plane.clone()?;
         if !self.is_isolated {
-            return Some(avoiding(plane, &self.silent));
+            return Some(avoiding(plane, &self.avoided));
         }
         let mut ended = self.reports.clone();
         ended.extend(plane.node.map(|node| (node, self.own_report())));
         let known = self.known.as_ref().unwrap_or(&plane).clone();
-        Some(avoiding(plane.without(&ended, &known), &self.silent))
+        Some(avoiding(plane.without(&ended, &known), &self.avoided))
     }
 
     /// Records that the managers are lost. Earlier reports are dropped if the address now belongs to another task.
@@ -214,13 +214,13 @@ impl Plane {
     }
 
     /// Sends no requests to these peers.
-    pub(crate) fn avoid(&self, silent: BTreeSet<NodeId>) {
+    pub(crate) fn avoid(&self, avoided: Avoided) {
         self.target.send_if_modified(|w| {
-            let differs = w.silent != silent;
+            let differs = w.avoided != avoided;
             if differs {
-                tracing::info!(nodes = ?silent, "agent: these nodes do not answer probes, and get no requests");
+                tracing::info!(nodes = ?avoided, "agent: the tasks of these nodes get no requests");
             }
-            w.silent = silent;
+            w.avoided = avoided;
             differs
         });
     }

@@ -68,7 +68,7 @@ async fn probe(inner: &AgentState, plane: &Plane, underlay: &dyn Underlay) {
             }
             None => prober = Prober::default(),
         }
-        plane.avoid(prober.silent());
+        plane.avoid(Avoided { silent: prober.silent(), blocked: blocked(&current.plane) });
         let reach = prober.report(&current.plane, current.stage);
         inner.description.report(|own| own.reach = reach);
         if round.is_some() {
@@ -79,10 +79,27 @@ async fn probe(inner: &AgentState, plane: &Plane, underlay: &dyn Underlay) {
     }
 }
 
-/// Returns the data plane that avoids silent peers. If no host name has another task, visitors should use other nodes. One is enough to
-/// stay: this node cannot tell whether it is cut off, or the last one that runs.
-pub(crate) fn avoiding(plane: DataPlane, silent: &BTreeSet<NodeId>) -> DataPlane {
-    let mut plane = plane.avoiding(silent);
+/// The peers whose tasks get no requests.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct Avoided {
+    /// They do not answer probes.
+    silent: BTreeSet<NodeId>,
+    /// Their firewall drops packets of their containers.
+    blocked: BTreeSet<NodeId>,
+}
+
+/// If the firewall of this host does the same, its own tasks are no better, and the rule may be intended.
+fn blocked(plane: &DataPlane) -> BTreeSet<NodeId> {
+    if plane.underlay.path.blocks_containers {
+        return BTreeSet::new();
+    }
+    plane.peers.iter().filter(|peer| peer.path.blocks_containers).map(|peer| peer.node).collect()
+}
+
+/// Returns the data plane that avoids peers. If no host name has a task on a peer that answers, visitors should use other nodes. One is
+/// enough to stay: this node cannot tell whether it is cut off, or the last one that runs.
+pub(crate) fn avoiding(plane: DataPlane, Avoided { silent, blocked }: &Avoided) -> DataPlane {
+    let mut plane = plane.avoiding(silent).avoiding(blocked);
     let serves_nothing = plane.entry.as_ref().is_some_and(|view| {
         let mut backends = view.routes.iter().flat_map(|route| route.backends.iter()).peekable();
         backends.peek().is_some() && backends.all(|backend| silent.contains(&backend.node))

@@ -4,7 +4,9 @@ mod commands;
 mod firewall;
 mod tunnel;
 
-pub use firewall::{ConnectionState, FirewallCheck, FirewallHost, FirewallProgram, NeededTraffic, Obstacle, TracedPacket};
+pub use firewall::{
+    ConnectionState, FirewallCheck, FirewallFault, FirewallHost, FirewallProgram, NeededTraffic, Obstacle, TracedPacket,
+};
 pub use tunnel::{TunnelCheck, TunnelProbes};
 
 use std::net::Ipv4Addr;

@@ -216,6 +216,9 @@ pub struct NodeDescription {
     /// The host's firewall drops traffic that the node needs. `warning` names it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_firewall_fault: bool,
+    /// Some of that traffic is that of its containers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub blocks_containers: bool,
     /// Problems of the entry for host names, such as `port 443 is in use by nginx (pid 812)`. Empty if there are none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub entry_error: String,

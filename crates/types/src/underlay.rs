@@ -88,6 +88,9 @@ pub struct NodePath {
     pub nat: Nat,
     /// The meaning of its silence.
     pub probing: Probing,
+    /// Its firewall drops packets of its containers. Probes end before that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub blocks_containers: bool,
 }
 
 impl NodePath {
@@ -272,7 +275,7 @@ impl Node {
             NodeState::Down => Probing::Down,
             _ => Probing::Expected,
         };
-        NodePath { tunnel: self.underlay.tunnel, nat, probing }
+        NodePath { tunnel: self.underlay.tunnel, nat, probing, blocks_containers: self.description.blocks_containers }
     }
 
     /// Returns the address for TCP connections to the node.

@@ -129,7 +129,7 @@ impl Prober {
 mod tests {
     use std::net::Ipv4Addr;
 
-    use skep_types::underlay::{Nat, NodePath};
+    use skep_types::underlay::NodePath;
 
     use super::*;
 
@@ -140,7 +140,7 @@ mod tests {
             ingress_addr: Ipv4Addr::UNSPECIFIED,
             wireguard: None,
             ipv6: None,
-            path: NodePath { tunnel: Some((!number).into()), nat: Nat::None, probing: Probing::Expected },
+            path: NodePath { tunnel: Some((!number).into()), probing: Probing::Expected, ..NodePath::default() },
         };
         let peers = (1..=peers).map(peer).collect();
         let mut plane = DataPlane { node: Some(NodeId(0)), addr: Some(Ipv4Addr::LOCALHOST), peers, ..DataPlane::default() };

@@ -79,7 +79,8 @@ impl TaskEngine for LocalObjects {
             nano_cpus: facts.cpus * 1_000_000_000,
             memory: facts.memory,
             has_firewall_fault: firewall_fault.is_some(),
-            warning: self.0.damage().into_iter().chain(firewall_fault).collect::<Vec<_>>().join("; "),
+            blocks_containers: firewall_fault.as_ref().is_some_and(|fault| fault.blocks_containers),
+            warning: self.0.damage().into_iter().chain(firewall_fault.map(|fault| fault.text)).collect::<Vec<_>>().join("; "),
             plugins: own.chain(plugins).chain(runtimes).chain(self.0.config.defaults.host_programs.drivers()).collect(),
             ..NodeDescription::default()
         }

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use skep_host_api::net::{NetHost, TableWatch};
 use skep_netplan::Ns;
+use skep_netplan::doctor::FirewallFault;
 use skep_netplan::drift::{Difference, ObservedNetwork, SeenLink, differences, unlearn};
 use skep_netplan::instance::needs_bridge_filter;
 use skep_netplan::state::LinkKind;
@@ -36,11 +37,11 @@ const REST: Duration = Duration::from_millis(50);
 /// Time between two checks of the firewall after another program has changed rules, and otherwise. The needs of the node change, too.
 const FIREWALL: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(30)];
 
-/// The traffic of this node that the host's firewall drops, as a text for users.
-pub(super) type FirewallFault = Arc<Mutex<Option<String>>>;
+/// The traffic of this node that the host's firewall drops.
+pub(super) type SharedFault = Arc<Mutex<Option<FirewallFault>>>;
 
 /// Traces the traffic of a node without the lock.
-fn check_firewall(core: &Mutex<Core>) -> Result<Option<String>, NetError> {
+fn check_firewall(core: &Mutex<Core>) -> Result<Option<FirewallFault>, NetError> {
     let (host, check) = {
         let core = lock(core);
         if core.member.is_none() {
@@ -52,7 +53,7 @@ fn check_firewall(core: &Mutex<Core>) -> Result<Option<String>, NetError> {
 }
 
 /// Starts the guard thread, which ends with the network manager. It blocks in the kernel, so it needs its own thread.
-pub(super) fn start(core: Weak<Mutex<Core>>, host: &Arc<dyn NetHost>, fault: FirewallFault) {
+pub(super) fn start(core: Weak<Mutex<Core>>, host: &Arc<dyn NetHost>, fault: SharedFault) {
     let watch = host.watch().inspect_err(|e| {
         tracing::warn!(error = e as &dyn std::error::Error, "network guard: cannot watch nftables; polling instead");
     });

@@ -45,7 +45,7 @@ pub struct NetworkManager {
     /// Differences from the usual setup that users should know about.
     warnings: Vec<String>,
     blocked_port: Arc<BlockedPort>,
-    firewall_fault: super::guard::FirewallFault,
+    firewall_fault: super::guard::SharedFault,
     /// Number of repairs after changes by other programs.
     repairs: Arc<AtomicU64>,
     /// Addresses that `host-gateway` stands for.
@@ -93,7 +93,7 @@ impl NetworkManager {
             )
         };
         tokio::spawn(catch_up(Arc::downgrade(&core), failed));
-        let firewall_fault = super::guard::FirewallFault::default();
+        let firewall_fault = super::guard::SharedFault::default();
         super::guard::start(Arc::downgrade(&core), &host, Arc::clone(&firewall_fault));
         let planes = watch::channel(0).0;
         let connections = ConnectionCounts::default();
@@ -156,7 +156,7 @@ impl NetworkManager {
     }
 
     /// Describes the traffic of this node that the host's firewall drops.
-    pub(crate) fn firewall_fault(&self) -> Option<String> {
+    pub(crate) fn firewall_fault(&self) -> Option<skep_netplan::doctor::FirewallFault> {
         lock(&self.firewall_fault).clone()
     }
 

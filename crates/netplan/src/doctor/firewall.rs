@@ -127,6 +127,15 @@ pub struct NeededTraffic {
     is_used: bool,
 }
 
+/// Traffic that a node needs, and that its firewall drops.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FirewallFault {
+    /// Description for users.
+    pub text: String,
+    /// Some of it is that of containers, and not only that of the host's ports.
+    pub blocks_containers: bool,
+}
+
 /// Facts about the host that are not a part of the plan for its network.
 #[derive(Debug, Clone, Default)]
 pub struct FirewallHost {
@@ -283,15 +292,22 @@ impl FirewallCheck {
     /// Describes the dropped traffic that a node needs, and that no probe shows. Rules that may be intended do not count: those in the
     /// chains for administrators, and those against clients of published ports.
     #[must_use]
-    pub fn node_fault(&self) -> Option<String> {
+    pub fn node_fault(&self) -> Option<FirewallFault> {
         let is_fault = |need: &&NeededTraffic| {
             need.is_used
                 && !matches!(need.opening, Opening::Published(_) | Opening::Port { protocol: Protocol::Udp, .. })
                 && need.obstacles.iter().any(|obstacle| obstacle.is_certain && obstacle.own_chain().is_none())
         };
-        let mut blocked = self.needs.iter().filter(is_fault).map(|need| &need.opening).peekable();
-        blocked.peek()?;
-        Some(format!("its firewall drops {}: `skep network doctor` prints the commands", commands::describe(blocked)))
+        let blocked = || self.needs.iter().filter(is_fault);
+        blocked().next()?;
+        let traffic = commands::describe(blocked().map(|need| &need.opening));
+        // Packets that leave on the link on which they came are those of a relay.
+        let is_of_containers =
+            |need: &NeededTraffic| !matches!(need.opening, Opening::Port { .. }) && need.packet.from != need.packet.to;
+        Some(FirewallFault {
+            text: format!("its firewall drops {traffic}: `skep network doctor` prints the commands"),
+            blocks_containers: blocked().any(is_of_containers),
+        })
     }
 
     /// Adds the findings: one for each program, and others for the restrictions that an administrator has made.

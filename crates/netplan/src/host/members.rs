@@ -109,7 +109,7 @@ mod tests {
             ingress_addr: Ipv4Addr::UNSPECIFIED,
             wireguard: Some(PublicKey([number; 32])),
             ipv6: None,
-            path: NodePath { tunnel: Some(Ipv4Addr::new(255, 0, 0, number)), nat, probing },
+            path: NodePath { tunnel: Some(Ipv4Addr::new(255, 0, 0, number)), nat, probing, blocks_containers: false },
         }
     }
 

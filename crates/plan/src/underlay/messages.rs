@@ -27,6 +27,11 @@ fn remedy(cluster: &Cluster, node: &Node) -> String {
     let port = cluster.data_path_port;
     let tunnel_port = port.saturating_add(1);
     match (cluster.tunnel.stage >= TunnelStage::Used, node.underlay.seen_at) {
+        (true, Some(router)) if node.underlay.is_behind_router => {
+            format!(
+                "its router ({router}) must let packets to UDP port {tunnel_port} out, and the other nodes must accept them; {DOCTOR}"
+            )
+        }
         (true, _) => format!("allow UDP port {tunnel_port} between the nodes; {DOCTOR}"),
         (false, None) => format!("allow UDP port {port} between the nodes; {DOCTOR}"),
         (false, Some(router)) if Encryption::read(&cluster.spec.labels) == Ok(Encryption::Never) => {
@@ -73,7 +78,7 @@ pub fn problem(store: &Store, node: &Node) -> Option<String> {
         return Some(format!("it exchanges no packets of containers with {peers}: {remedy}"));
     }
     if node.message.starts_with(Node::CLONED) {
-        return Some(node.message.clone());
+        return Some(format!("{}. This message ends an hour after the last attempt", node.message));
     }
     // The tunnel has followed it, as if it were behind a router.
     if node.description.network.is_translated

@@ -138,7 +138,7 @@ fn whole((upper, lower): (u64, u64)) -> u128 {
     (u128::from(upper) << 64) | u128::from(lower)
 }
 
-const USUAL_PATH: NodePath = NodePath { tunnel: None, nat: Nat::None, probing: Probing::Expected };
+const USUAL_PATH: NodePath = NodePath { tunnel: None, nat: Nat::None, probing: Probing::Expected, blocks_containers: false };
 
 impl Item for Peer {
     fn write<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {

@@ -9,7 +9,7 @@ use super::send_spec;
 use crate::app::{App, Failure};
 use crate::client::{Client, ClientError};
 use crate::grammar::Matches;
-use crate::output::print;
+use crate::output::{note, print};
 use crate::response::typed;
 use crate::terminal;
 
@@ -24,6 +24,10 @@ async fn join_command_with(app: &App, client: &Client, node: &str, (role, token)
     let addr = found["ManagerStatus"]["Addr"].as_str().unwrap_or_default();
     if addr.is_empty() {
         return Ok(String::new());
+    }
+    // Its host may have lost that address.
+    if let Some(problem) = found["Status"]["Message"].as_str().filter(|problem| !problem.is_empty()) {
+        note(&format!("WARNING: the manager at {addr} has a problem: {problem}\n"));
     }
     Ok(format!(
         "To add a {role} to this swarm, run the following command:\n\n    {} swarm join --token {token} {addr}\n\n",

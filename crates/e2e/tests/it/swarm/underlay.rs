@@ -210,6 +210,17 @@ fn requests_avoid_a_firewalled_node_and_lost_hosts_without_a_quorum() {
     await_tasks(&manager, 2);
     on(&bed, "worker2", "nft delete table ip wall").ok();
     await_tasks(&manager, 3);
+    // Probes pass, but the packets of containers do not.
+    on(
+        &bed,
+        "worker2",
+        "nft add table ip wall ; add chain ip wall through { type filter hook forward priority 0 ; policy drop ; }",
+    )
+    .ok();
+    bed.await_text("manager", "skep why", "worker2: its firewall drops");
+    await_tasks(&manager, 2);
+    on(&bed, "worker2", "nft delete table ip wall").ok();
+    await_tasks(&manager, 3);
     bed.await_text("manager", "skep why", "No problems");
     bed.await_text("manager", "skep swarm status", "traffic between nodes is not encrypted");
     HOSTS[1..].iter().for_each(|host| bed.power_off(host));
@@ -250,6 +261,7 @@ fn workers_keep_the_new_address_of_a_manager_that_still_advertises_its_former_on
     bed.form(1);
     let moved = bed.playground.lan.readdress(&bed.playground.place, bed.host("manager")).expect("another address");
     HOSTS[1..].iter().for_each(|host| drop(bed.sh(host, &format!("skep swarm renew {moved}")).ok()));
+    bed.await_text("manager", "skep swarm join-token worker", "no longer has its address");
     bed.sh("manager", &format!("skep swarm renew --advertise-addr {moved}")).ok();
     serve(&bed, "");
     await_tasks(&moved.to_string(), 3);
