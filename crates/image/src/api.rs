@@ -15,6 +15,7 @@ use skep_types::control::{Code, ControlError};
 use skep_types::host::{ImageInfo, Progress, RegistryAuth, Removed};
 use skep_types::program::is_program;
 use skep_types::reference::Reference;
+use skep_types::swarm_host::OWNER_ATTRIBUTE;
 use tokio::sync::mpsc;
 
 use crate::chunks::{Chunks, Pieces};
@@ -69,6 +70,8 @@ impl ImageStore {
     pub fn publish(&self, events: &dyn EventPublisher, action: &str, id: &str, name: &str) {
         let mut attributes = self.get(id).map(|image| image.labels).unwrap_or_default();
         attributes.insert("name".to_owned(), name.to_owned());
+        attributes.remove(OWNER_ATTRIBUTE);
+        attributes.extend(self.owner.as_ref().map(|owner| (OWNER_ATTRIBUTE.to_owned(), owner.name.clone())));
         events.emit("image", action, id, attributes);
     }
 }
@@ -274,7 +277,9 @@ impl Images for LocalImages {
             for name in images.store.load(archive, platforms, &sender).await? {
                 // The ID of sent files gives access to them, and the swarm socket shows these events.
                 if name.split(':').next() != Some(skep_types::image::ImagePin::MOUNTED) {
-                    images.publish("load", &images.store.get(&name)?.id, &name);
+                    let id = images.store.get(&name)?.id;
+                    images.store.note_loaded(&id)?;
+                    images.publish("load", &id, &name);
                 }
             }
             Ok(())

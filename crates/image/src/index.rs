@@ -53,6 +53,9 @@ pub(crate) struct Index {
     /// IDs of the builds that `skep up` has deployed. They are removed when they have neither a tag nor a version of a stack.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) deployed: BTreeSet<String>,
+    /// IDs of the images that the administrator has loaded from archives, except for sent files.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) loaded: BTreeSet<String>,
     /// Images with the same names for other platforms: by full tag, the ID of the image and the digest of the index from which
     /// it was pulled.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -246,6 +249,7 @@ impl Index {
         self.images.remove(id);
         self.tagged_at.remove(id);
         self.deployed.remove(id);
+        self.loaded.remove(id);
         self.fetched.remove(id);
     }
 

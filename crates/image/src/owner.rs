@@ -7,6 +7,7 @@
 //! stored index ── view ──► index of the owner ── tag, pull, build, remove … ──► changed view ── merge ──► stored index
 //! ```
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::index::Index;
@@ -20,7 +21,9 @@ const COLON: &str = "__";
 #[derive(Debug, Clone)]
 pub struct ImageOwner {
     /// A valid part of a host name.
-    pub name: &'static str,
+    pub name: String,
+    /// Of the administrator's images, it sees only those from archives. Otherwise it sees all but the builds of stacks.
+    pub sees_only_loaded: bool,
     /// Its downloads may use the loopback addresses of this host.
     pub may_use_loopback: bool,
 }
@@ -43,6 +46,11 @@ fn split(stored: &str) -> Option<(&str, String)> {
     let (owner, rest) = stored.split_once(RESERVED).filter(|(owner, _)| !owner.contains(['/', '.']))?;
     let (registry, path) = rest.split_once('/')?;
     Some((owner, format!("{}/{path}", registry.replace(COLON, ":"))))
+}
+
+/// Returns a stored name as its owner sees it.
+pub(crate) fn original(stored: &str) -> Cow<'_, str> {
+    split(stored).map_or(Cow::Borrowed(stored), |(_, name)| Cow::Owned(name))
 }
 
 impl Index {
@@ -91,19 +99,27 @@ impl ImageOwner {
         format!("{key}-{}", self.name)
     }
 
+    /// True for an image that the owner only sees under its own names. An archive is a base image, also if a stack runs it.
+    fn withholds(&self, stored: &Index, id: &str) -> bool {
+        !stored.loaded.contains(id) && (self.sees_only_loaded || stored.deployed.contains(id))
+    }
+
     /// Returns the index as this owner sees it: without the images that have only names which it cannot see.
     pub(crate) fn view(&self, stored: &Index) -> Index {
         let mut view = stored.clone();
         let mut own = Vec::new();
         for name in stored.all_names() {
             let original = split(name);
-            if original.is_some() || stored.hidden.contains_key(&self.stored(name)) {
+            let is_withheld = stored.entry(name).id.is_some_and(|id| self.withholds(stored, &id));
+            if original.is_some() || is_withheld || stored.hidden.contains_key(&self.stored(name)) {
                 view.set_entry(name, NameEntry::default());
             }
             own.extend(original.filter(|(owner, _)| *owner == self.name).map(|(_, original)| (original, stored.entry(name))));
         }
         own.into_iter().for_each(|(name, entry)| view.set_entry(&name, entry));
-        for id in stored.named_images(|_| true).difference(&view.named_images(|_| true)) {
+        let mut candidates = stored.named_images(|_| true);
+        candidates.extend(stored.images.keys().filter(|id| self.withholds(stored, id)).cloned());
+        for id in candidates.difference(&view.named_images(|_| true)) {
             view.images.remove(id);
         }
         view

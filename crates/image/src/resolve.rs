@@ -97,8 +97,13 @@ impl ImageStore {
     /// Returns the images with a name on other managers. `None` if this host is in no swarm whose nodes can get images from each other: then
     /// a service must not refer to an image by a digest that only this host knows.
     async fn elsewhere(&self, name: &Reference) -> Option<Vec<ImageHolder>> {
+        let nodes = self.nodes.get()?;
+        // They report the names of the administrator.
+        if self.owner.as_ref().is_some_and(|owner| owner.sees_only_loaded) {
+            return Some(Vec::new());
+        }
         let target = name.digest.as_ref().map_or_else(|| full_tag(name), |digest| full_digest(name, digest));
-        self.nodes.get()?.find(&target, None).await.ok()
+        nodes.find(&target, None).await.ok()
     }
 
     async fn resolve_in_swarm(self: &Arc<Self>, name: &Reference) -> Result<Option<Distribution>> {
@@ -157,7 +162,13 @@ impl ImageStore {
     pub fn pin(&self, reference: &str, node: NodeId) -> Option<ImagePin> {
         let name = Reference::parse(reference).ok()?.with_default_tag();
         let index = self.index();
-        if let Some(id) = unpublished(&index, &name) {
+        // A digest stands for the same content, whichever owner has the name.
+        let of_owner = || {
+            let wanted = full_digest(&name, name.digest.as_ref()?);
+            let stored = index.unpublished.iter().find(|stored| crate::owner::original(stored) == wanted)?;
+            index.digests.get(stored)
+        };
+        if let Some(id) = unpublished(&index, &name).or_else(of_owner) {
             let named = index.tagged_at.get(id).copied().unwrap_or_default();
             return Some(ImagePin { id: id.clone(), node, named });
         }

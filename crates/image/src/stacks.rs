@@ -17,7 +17,8 @@ impl Index {
     /// Returns the IDs of the files that were sent for services.
     fn sent(&self) -> impl Iterator<Item = &String> {
         let start = format!("docker.io/library/{}@", ImagePin::MOUNTED);
-        self.digests.range(start.clone()..).take_while(move |(full, _)| full.starts_with(&start)).map(|(_, id)| id)
+        let is_sent = move |full: &str| full.contains(&start) && crate::owner::original(full).starts_with(&start);
+        self.digests.iter().filter(move |(full, _)| is_sent(full)).map(|(_, id)| id)
     }
 
     /// True for files that were sent for a service. They may contain keys, so only the complete ID in its spec finds them.

@@ -382,6 +382,14 @@ impl ImageStore {
         })
     }
 
+    /// Records that an image came from an archive. The marks of other owners than the administrator are not stored.
+    pub(crate) fn note_loaded(&self, id: &str) -> Result<()> {
+        self.change(|index| {
+            index.loaded.insert(id.to_owned());
+            Ok(())
+        })
+    }
+
     /// Adds a complete image and its names to the index. `pulled` is the digest of the index or manifest from which it was
     /// pulled.
     pub(crate) fn adopt(

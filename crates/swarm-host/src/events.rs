@@ -9,6 +9,7 @@ use skep_state::Store;
 use skep_types::clock::now;
 use skep_types::container::{Event, TASK_LABEL};
 use skep_types::swarm_host::is_swarm_container;
+use skep_types::swarm_host::{IMAGE_OWNER, OWNER_ATTRIBUTE};
 use skep_types::sync::lock;
 use skep_types::{NodeId, Time};
 use tokio::sync::broadcast::{self, error::RecvError};
@@ -108,8 +109,8 @@ impl EventLog {
     }
 
     pub(crate) async fn follow_images(self: Arc<Self>, mut local: broadcast::Receiver<Event>) {
-        while let Some(event) = next(&mut local).await {
-            if event.kind == "image" {
+        while let Some(mut event) = next(&mut local).await {
+            if event.kind == "image" && event.attributes.remove(OWNER_ATTRIBUTE).is_some_and(|owner| owner == IMAGE_OWNER) {
                 self.publish(event);
             }
         }

@@ -13,6 +13,10 @@ pub const JOB_PREFIX: &str = "container.";
 pub const CARRIER_PREFIX: &str = "container..";
 /// Label of the volumes and networks that were created through a swarm socket.
 pub const OWNER_LABEL: &str = "com.skep.swarm-host";
+/// Name of the socket as an owner of images.
+pub const IMAGE_OWNER: &str = "swarm-socket";
+/// Attribute of the event of an image, with the name of its owner. Those of the administrator have none.
+pub const OWNER_ATTRIBUTE: &str = "com.skep.owner";
 
 /// A change of a hidden job. Each can be repeated.
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -5,13 +5,15 @@ use std::sync::Arc;
 use super::*;
 use crate::{ImageBuilder, ImageStore, RegistryOptions};
 
-const OWNER: ImageOwner = ImageOwner { name: "other", may_use_loopback: false };
+fn owner() -> ImageOwner {
+    ImageOwner { name: "other".into(), sees_only_loaded: false, may_use_loopback: false }
+}
 const NAMES: [&str; 3] = ["base:1", "app:1", "localhost:5000/app:1"];
 
 fn open() -> (tempfile::TempDir, Arc<ImageStore>, Arc<ImageStore>) {
     let dir = tempfile::tempdir().unwrap();
     let admin = ImageStore::open(dir.path(), RegistryOptions::default()).unwrap();
-    let other = admin.for_owner(OWNER);
+    let other = admin.for_owner(owner());
     (dir, admin, other)
 }
 
@@ -109,4 +111,21 @@ async fn downloads_of_an_owner_stay_off_loopback_addresses() {
     }
     server.set_nonblocking(true).unwrap();
     assert!(server.accept().is_err());
+}
+
+#[test]
+fn builds_of_stacks_are_no_base_images() {
+    let (_dir, admin, socket) = open();
+    let key = admin.for_owner(ImageOwner { name: "key".into(), sees_only_loaded: true, ..owner() });
+    let [base, built, deployed] = ["base", "built", "deployed"].map(|name| load(&admin, name, name));
+    admin.note_loaded(&base).unwrap();
+    let mark = |index: &mut Index| {
+        index.deployed.extend([base.clone(), deployed.clone()]);
+        Ok(())
+    };
+    admin.change(mark).unwrap();
+    let sees = |store: &ImageStore| [&base, &built, &deployed].map(|image| id(store, image).is_some());
+    assert_eq!([sees(&admin), sees(&socket), sees(&key)], [[true; 3], [true, true, false], [true, false, false]]);
+    key.note_loaded(&built).unwrap();
+    assert_eq!([id(&key, "built"), id(&socket, "deployed")], [None, None]);
 }

@@ -10,8 +10,8 @@ use reqwest::{ClientBuilder, Url};
 use crate::error::{ImageError, Result};
 use crate::store::ImageStore;
 
-const REFUSAL: &str = "the swarm socket does not allow downloads from a loopback address of its host: an administrator can permit it \
-                       with --swarm-host-allow privileged";
+const REFUSAL: &str = "only the administrator can download from a loopback address of the host: use another address. The swarm socket \
+                       gets this right with --swarm-host-allow privileged";
 /// Max redirects, as for other downloads.
 const MAX_REDIRECTS: usize = 10;
 

@@ -10,7 +10,11 @@ use skep_swarm_host::{Allowed, SwarmHost};
 
 /// Returns the owner of the images that clients of the socket pull, load and build. Stored names contain its name.
 pub(super) fn owner(allowed: Allowed) -> ImageOwner {
-    ImageOwner { name: "swarm-socket", may_use_loopback: allowed.has_host_network() }
+    ImageOwner {
+        name: skep_types::swarm_host::IMAGE_OWNER.into(),
+        sees_only_loaded: false,
+        may_use_loopback: allowed.has_host_network(),
+    }
 }
 
 /// Restricts images and builds to what clients of the socket may do, and serves them together with the containers of all nodes.

@@ -11,7 +11,7 @@ async fn pull_of_an_owner_leaves_the_blobs_of_other_images_alone() {
     let here = Store::new("owner");
     let original = Content::new(&here);
     let stored = here.store.image("local:1").expect("there");
-    let other = here.store.for_owner(ImageOwner { name: "other", may_use_loopback: false });
+    let other = here.store.for_owner(ImageOwner { name: "other".into(), sees_only_loaded: false, may_use_loopback: false });
     for (layer, is_accepted) in [(b"junk".to_vec(), false), (original.blobs[&original.layer].clone(), true)] {
         let mut content = original.clone();
         let mut manifest: serde_json::Value = serde_json::from_slice(&content.blobs[&content.manifest]).expect("JSON");
