@@ -18,6 +18,7 @@ mod filters;
 pub mod fuzz;
 mod host;
 mod json_error;
+mod keys;
 mod metrics;
 mod own;
 mod query;
@@ -68,6 +69,7 @@ use tokio::sync::mpsc;
 pub use command::run_command;
 pub use host::network_create::overlay_for;
 pub use host::networks::subnets;
+pub use keys::{KeyHost, KeyImages};
 pub use metrics::serve_metrics;
 pub use version::{API_VERSION, MIN_API_VERSION};
 
@@ -167,6 +169,8 @@ pub struct ApiState {
     pub pages: Arc<Pages>,
     /// The plugins that decide about requests.
     pub authorizer: Arc<dyn AuthorizationPlugins>,
+    /// The host's part in the keys of stacks. `None` if the socket does not offer them.
+    pub keys: Option<Arc<dyn KeyHost>>,
     /// Builds the routes: [`router()`]. Some routes serve connections themselves, and must not depend on the table that lists them.
     pub routes: fn(Self) -> axum::Router,
 }

@@ -18,7 +18,7 @@ pub(crate) mod paths;
 pub(crate) mod probe;
 pub(crate) mod reach;
 pub(crate) mod recovery;
-mod request;
+pub(crate) mod request;
 pub(crate) mod service_load;
 pub(crate) mod shell;
 pub(crate) mod skep;

@@ -13,6 +13,7 @@ use crate::host::{
     buildkit, builds, containers, disk_usage, events, exec, files, image_uploads, images, network_create, networks, prune,
     system, usage, volumes,
 };
+use crate::keys;
 use crate::own::{
     alerts, deploys, entry, entry_logs, failures, forecast, history, load, netreport, node_volumes, page_access, page_logs,
     paths, probe, reach, recovery, service_load, shell, skep, stacks, swarm_backups, swarm_images, swarm_volumes, timeline,
@@ -150,6 +151,9 @@ pub fn router(app: ApiState) -> Router {
         .route("/skep/v1/ui/links", post(page_access::create_link))
         .route("/skep/v1/ui/sessions", get(page_access::sessions))
         .route("/skep/v1/ui/sessions/{id}", delete(page_access::remove))
+        .route("/skep/v1/stack-keys", get(keys::list).post(keys::add))
+        .route("/skep/v1/stack-keys/{id}", delete(keys::remove))
+        .route("/skep/v1/stack-keys/{id}/connect", post(keys::connect))
         .route("/nodes", get(nodes::list))
         .route("/nodes/{id}", get(nodes::inspect).delete(nodes::remove))
         .route("/nodes/{id}/update", post(nodes::update))

@@ -78,6 +78,7 @@ pub(crate) fn app(daemon: &Arc<Daemon>) -> ApiState {
         networks: daemon.clone(),
         events: daemon.clone(),
         cluster: daemon.clone(),
+        keys: None,
         pages: Arc::new(Pages::default()),
         routes: crate::router,
         authorizer: daemon.clone(),

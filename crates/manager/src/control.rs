@@ -81,6 +81,7 @@ pub(crate) async fn answer(shared: &Shared, r: ControlRequest) -> Result<Control
         ControlRequest::CreateJoinToken { role, lifetime, uses } => tokens::create(shared, role, lifetime, uses).await,
         ControlRequest::PageAccess(PageRequest::List) => page_access::list(&store, shared.clock.now()),
         ControlRequest::PageAccess(request) => page_access::answer(shared, request).await,
+        ControlRequest::StackKey(request) => crate::stack_keys::answer(shared, &request).await,
         ControlRequest::GetUnlockKey => cluster::unlock_key(&store),
         ControlRequest::GetStatus => Ok(ControlResponse::Status(Box::new(shared.status()))),
         ControlRequest::GetApplied => Ok(ControlResponse::Applied(store.applied())),
@@ -190,6 +191,7 @@ pub fn writes(r: &ControlRequest) -> bool {
         ControlRequest::UpdateCluster { .. }
         | ControlRequest::CreateJoinToken { .. }
         | ControlRequest::PageAccess(_)
+        | ControlRequest::StackKey(_)
         | ControlRequest::UpdateNode { .. }
         | ControlRequest::RemoveNode { .. }
         | ControlRequest::NodeLeaves { .. }

@@ -50,6 +50,7 @@ mod roles;
 mod rotation;
 mod scale_sources;
 mod shared;
+mod stack_keys;
 mod stacks;
 mod standby;
 mod status;

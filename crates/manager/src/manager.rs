@@ -240,6 +240,7 @@ impl Manager {
             unlock_key: b.unlock_key,
             blacklist: BTreeMap::new(),
             limited_tokens: Vec::new(),
+            stack_keys: Vec::new(),
             page_access: Vec::new(),
             trusted_proxies: Vec::new(),
             entry_nodes: Vec::new(),

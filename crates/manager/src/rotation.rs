@@ -218,6 +218,7 @@ pub(crate) mod tests {
             unlock_key: Secret::default(),
             blacklist: Default::default(),
             limited_tokens: Vec::new(),
+            stack_keys: Vec::new(),
             page_access: Vec::new(),
             trusted_proxies: Vec::new(),
             entry_nodes: Vec::new(),

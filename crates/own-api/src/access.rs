@@ -1,4 +1,4 @@
-//! `join-tokens` and `ui/…`: access to the swarm that expires.
+//! `join-tokens`, `ui/…` and `stack-keys`: limited access to the swarm.
 
 use serde::{Deserialize, Serialize};
 
@@ -67,4 +67,47 @@ pub struct LinkBody {
     pub role: String,
     /// Nanoseconds. 0 means eight hours.
     pub lifetime: i64,
+}
+
+/// `POST stack-keys`: a new key of a stack.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
+pub struct KeyBody {
+    /// Name of the stack.
+    pub stack: String,
+    /// Content of the file with the public key.
+    pub public_key: String,
+    /// The key has only the previews of the stack.
+    pub previews: bool,
+    /// Host names besides those that the stack has.
+    pub hosts: Vec<String>,
+    /// Published ports besides those that the stack has.
+    pub ports: Vec<u16>,
+}
+
+/// A key of a stack.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct KeyView {
+    /// ID for its removal.
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// Name of the stack.
+    pub stack: String,
+    /// The key has only the previews of the stack.
+    pub previews: bool,
+    /// As `ssh-keygen -l` prints it.
+    pub fingerprint: String,
+    /// Comment in the file of the public key.
+    pub comment: String,
+    /// See [`KeyBody::hosts`].
+    pub hosts: Vec<String>,
+    /// See [`KeyBody::ports`].
+    pub ports: Vec<u16>,
+    /// Time at which it was added.
+    pub created_at: String,
+    /// Time of its last connection, exact to a minute.
+    pub used_at: Option<String>,
+    /// The ways to a host that the stack has, and that the key can therefore use.
+    pub host_access: Vec<String>,
 }

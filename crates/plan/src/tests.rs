@@ -67,6 +67,7 @@ pub(crate) fn cluster() -> Cluster {
         unlock_key: skep_types::Secret::default(),
         blacklist: Default::default(),
         limited_tokens: Vec::new(),
+        stack_keys: Vec::new(),
         page_access: Vec::new(),
         trusted_proxies: Vec::new(),
         entry_nodes: Vec::new(),

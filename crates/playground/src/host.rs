@@ -159,6 +159,9 @@ impl PlaygroundHost {
             // The machine's own daemon.json must not affect the hosts.
             .arg("--config-file")
             .arg(config.run.join("daemon.json"))
+            // The keys of stacks must not reach the machine's SSH server.
+            .arg("--authorized-keys")
+            .arg(self.data_root(config).join("authorized_keys"))
             .args(&self.flags)
             // Images are loaded from archives, and there may be no registry.
             .env("DOCKER_SERVICE_PREFER_OFFLINE_IMAGE", "1");

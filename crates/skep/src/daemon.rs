@@ -7,6 +7,7 @@ mod config;
 mod disk;
 mod entry;
 mod images;
+mod keys;
 mod logging;
 mod notify;
 mod page;
@@ -371,6 +372,8 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
     let configured = move || HostInfo { id: daemon.clone(), ..current.get().host_info() };
     let [local_images, swarm_images] = [Arc::clone(&store), swarm_store]
         .map(|store| LocalImages::new(store, Arc::clone(&objects) as _, Arc::clone(&objects) as _));
+    let keys = Arc::new(keys::HostKeys::new(&config, Arc::clone(&store), Arc::clone(&objects), facts.clone())?);
+    tokio::spawn(Arc::clone(&keys).follow(cluster.node.clone()));
     let app = ApiState {
         host: Arc::new(LocalHost::new(Arc::clone(&engine), configured)),
         containers: Arc::clone(&objects) as _,
@@ -384,6 +387,7 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
         events: objects,
         cluster: Arc::clone(&cluster) as _,
         pages: Arc::default(),
+        keys: Some(keys),
         routes: skep_api::router,
         authorizer: Arc::new(authorizer::ConfiguredPlugins { engine: Arc::clone(&engine), live: Arc::clone(&live) }),
     };

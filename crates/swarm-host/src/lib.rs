@@ -88,6 +88,7 @@ impl SwarmHost {
             events: self.events.clone(),
             cluster: self.clone(),
             pages: Arc::default(),
+            keys: None,
             routes: skep_api::router,
             authorizer: Arc::clone(&self.own.local.authorizer),
         };

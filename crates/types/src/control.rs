@@ -60,6 +60,8 @@ pub enum ControlRequest {
     },
     /// List or change who may use the web page.
     PageAccess(PageRequest),
+    /// Change the keys of stacks.
+    StackKey(crate::stack_key::KeyRequest),
     /// Get the key that unlocks restarted managers.
     GetUnlockKey,
     /// Get the state of the managers.

@@ -133,7 +133,10 @@ pub fn of_volume(driver: &str, options: &BTreeMap<String, String>) -> Vec<HostAc
 /// Returns the ways from the containers of a service to their hosts.
 #[must_use]
 pub fn of_task(task: &TaskSpec) -> Vec<HostAccess> {
-    of_container(&task.container.image, &task.host_config(&task.container))
+    let mut host = task.host_config(&task.container);
+    let mut hooks = task.container.settings.iter().flat_map(|settings| settings.post_start.iter().chain(&settings.pre_stop));
+    host.privileged |= hooks.any(|hook| hook.privileged);
+    of_container(&task.container.image, &host)
 }
 
 /// Returns the ways from a container to its host.

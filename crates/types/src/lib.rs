@@ -70,6 +70,7 @@ mod silence;
 pub mod site;
 pub mod spec;
 pub mod stack;
+pub mod stack_key;
 pub mod stack_plan;
 pub mod stamp;
 pub mod standby;

@@ -85,6 +85,9 @@ pub struct Cluster {
     /// Links and sessions of the web page. The number of entries is limited.
     #[serde(default)]
     pub page_access: Vec<PageAccess>,
+    /// Keys of pipelines. The number of entries is limited.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stack_keys: Vec<crate::stack_key::StackKey>,
     /// Addresses of proxies in front of the entries for host names. The entries believe what these proxies say about their clients. The
     /// number of ranges is limited.
     #[serde(default)]

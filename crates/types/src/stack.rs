@@ -25,6 +25,10 @@ pub const IMAGE_VOLUME_LABEL: &str = "com.skep.image-volume";
 pub const SHARED_PATHS_LABEL: &str = "com.skep.shared-paths";
 /// Label of a job of `service run` with the stack of its service. With Docker's label for stacks, deploys would record and prune the job.
 pub const RUN_STACK_LABEL: &str = "com.skep.run.stack";
+/// Start of the name of the container that puts the first files into a volume. The name of the volume follows.
+pub const FILL_PREFIX: &str = "skep-fill-";
+/// Directory of the volume in that container.
+pub const FILL_ROOT: &str = "files";
 /// Label of the configs in which the first release stored its deploys. Its value is the number of the deploy.
 pub const FIRST_DEPLOY_LABEL: &str = "com.skep.stack.deploy";
 

@@ -10,7 +10,7 @@ use crate::spec::{ContainerSpec, Labels, Mount, MountKind};
 use crate::stamp::Stamp;
 
 /// Label of the volumes of a preview, with the name of its stack.
-const PREVIEW: &str = "com.skep.preview";
+pub const PREVIEW_LABEL: &str = "com.skep.preview";
 /// Label of a volume whose files are in a directory of the user, with its path.
 pub const DIRECTORY_LABEL: &str = "com.skep.directory";
 /// Supported options.
@@ -84,7 +84,7 @@ impl VolumeInfo {
     /// be shared with other nodes, so they do not count.
     #[must_use]
     pub fn preview(&self) -> Option<&String> {
-        self.labels.get(PREVIEW).filter(|_| self.driver() == "local")
+        self.labels.get(PREVIEW_LABEL).filter(|_| self.driver() == "local")
     }
 }
 

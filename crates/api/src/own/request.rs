@@ -11,7 +11,7 @@ use crate::fields::{JsonFields, kind, unreadable};
 use crate::schema::UNKNOWN;
 
 /// Converts a body. The type must not use `#[serde(flatten)]`, which hides the names of its fields.
-pub(super) fn typed<T: DeserializeOwned>(body: JsonBody) -> Handled<T> {
+pub(crate) fn typed<T: DeserializeOwned>(body: JsonBody) -> Handled<T> {
     T::deserialize(Field { value: body.into_value(), path: String::new() }).map_err(|e| ApiError::invalid(e.to_string()))
 }
 

@@ -11,7 +11,7 @@ use crate::host::{create_json, inspect_json, limits_json};
 use crate::schema::HOST_CONFIG;
 
 /// Fields that a service may set. The others have a place of their own in a service spec, or refer to containers of one host.
-const FIELDS: [&str; 31] = [
+pub(crate) const FIELDS: [&str; 31] = [
     "Annotations",
     "BlkioDeviceReadBps",
     "BlkioDeviceReadIOps",

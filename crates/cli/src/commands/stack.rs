@@ -9,6 +9,7 @@ pub mod fetch;
 pub mod history;
 pub mod host_port;
 pub mod image;
+mod key;
 pub(crate) mod managed;
 pub mod plan;
 pub mod remove;
@@ -144,6 +145,7 @@ pub const GROUP: Command = Command::group(
             |a, m| Box::pin(restore::restore(a, m)),
         )
         .with_examples(&["stack restore shop", "stack restore --at 2026-12-19 shop"]),
+        key::GROUP,
         Command::new("start", "STACK", "Start a stopped stack", Arity::Exactly(1), &[], |a, m| Box::pin(stop::start(a, m))),
         Command::new("ls", "[OPTIONS]", "List stacks", Arity::None, &[FORMAT], |a, m| Box::pin(ls(a, m))).alias(&["list"]),
         Command::new(

@@ -75,10 +75,10 @@ pub const GROUP: Command = Command::group(
         .with_examples(&["system prune", "system prune -a --volumes"]),
         Command::new(
             "dial-stdio",
-            "",
+            "[OPTIONS]",
             "Proxy the stdio stream to the daemon connection (used by ssh:// hosts)",
             Arity::None,
-            &[],
+            &["--key string Give the connection only the rights of the stack key with this ID"],
             |a, m| Box::pin(dial_stdio(a, m)),
         ),
     ],
@@ -212,8 +212,13 @@ async fn events(app: &App, matches: &Matches) -> Result<u8, Failure> {
     }
 }
 
-async fn dial_stdio(app: &App, _: &Matches) -> Result<u8, Failure> {
-    let connection = app.unversioned().dial().await?;
+async fn dial_stdio(app: &App, matches: &Matches) -> Result<u8, Failure> {
+    let connection = match matches.text("key") {
+        Some(id) => Box::new(
+            app.unversioned().hijack(&format!("/skep/v1/stack-keys/{}/connect", crate::client::escape(id)), None).await?.io,
+        ),
+        None => app.unversioned().dial().await?,
+    };
     let (mut from, mut to) = tokio::io::split(connection);
     let fail = |e: std::io::Error| Failure::new(format!("proxy standard input and output to the daemon: {e}"));
     let send = async {

@@ -3,6 +3,7 @@
 mod answers;
 mod backups;
 mod images;
+mod keys;
 mod one_host;
 mod previews;
 mod recovery;

@@ -96,6 +96,8 @@ pub(crate) struct DaemonConfig {
     pub(crate) shutdown_timeout: i64,
     /// Variables for proxies, which all HTTP clients of the daemon read.
     pub(crate) proxies: Vec<(&'static str, String)>,
+    /// File of the SSH server for the keys of stacks. `None` for that of root.
+    pub(crate) authorized_keys: Option<PathBuf>,
     /// Addresses of the swarm socket.
     pub(crate) swarm_hosts: Vec<ListenAddress>,
     /// Rights of its clients.
@@ -327,6 +329,7 @@ fn config(values: &Values, socket: &str) -> Result<DaemonConfig, ConfigError> {
         cgroup_parent: values.text("cgroup-parent"),
         log_driver,
         log_opts,
+        authorized_keys: values.text("authorized-keys").map(PathBuf::from),
         swarm_hosts,
         swarm_host_allowed,
         metrics: hosts::metrics(values)?,

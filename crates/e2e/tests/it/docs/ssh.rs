@@ -26,7 +26,7 @@ mkdir -p /run/sshd /etc/ssh
 ssh-keygen -q -t ed25519 -N '' -f /etc/ssh/skep_test_key
 {
     echo 'HostKey /etc/ssh/skep_test_key'
-    echo "AuthorizedKeysFile $DIR/operator/.ssh/id_ed25519.pub"
+    echo "AuthorizedKeysFile $DIR/operator/.ssh/id_ed25519.pub .ssh/authorized_keys"
     echo 'StrictModes no'
     echo 'UsePAM no'
     echo 'PidFile /run/sshd.pid'

@@ -128,6 +128,7 @@ pub(super) const SETTINGS: &[ConfigOption] = &[
     row("api-cors-header", "api-cors-header", Text, "", Removed("use a reverse proxy if you need CORS headers"), "CORS headers of the API"),
     row("apparmor-profile", "apparmor-profile", Text, "", Unbuilt("the default profile is fixed; load another one and name it with --security-opt apparmor="), "Template of the AppArmor profile"),
     row("authorization-plugin", "authorization-plugins", List, "", Works, "Plugin that decides about each call of the API"),
+    row("authorized-keys", "authorized-keys", Text, "", Works, "File of the SSH server in which a manager keeps the keys of stacks (default: .ssh/authorized_keys of root)"),
     row("bip", "bip", Text, "", Works, "IPv4 address and subnet of the default bridge"),
     row("bip6", "bip6", Text, "", Works, "IPv6 address and subnet of the default bridge"),
     row("bridge", "bridge", Text, "", Works, "Existing bridge for the default network, or none"),
