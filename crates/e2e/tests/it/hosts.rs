@@ -1,6 +1,7 @@
 //! `skep host`: machines that only have an SSH server become nodes, are upgraded, and are removed.
 
 mod laptop;
+mod pipeline;
 mod promise;
 use crate::docs::servers;
 use crate::docs::ssh;
