@@ -5,7 +5,7 @@ use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use serde_json::json;
+use serde_json::{Value, json};
 use skep_e2e::testbed::Testbed;
 use skep_e2e::{that, wait};
 
@@ -91,10 +91,15 @@ struct Owner {
 
 impl Owner {
     fn call(&self, method: &str, path: &str, body: &str) -> String {
+        self.call_in(None, method, path, body)
+    }
+
+    /// Makes a call through the tunnel with this path.
+    fn call_in(&self, tunnel: Option<String>, method: &str, path: &str, body: &str) -> String {
         let mut stream = UnixStream::connect(&self.socket).expect("connected");
-        if let Some(id) = &self.key {
+        for step in self.key.iter().map(|id| format!("/skep/v1/stack-keys/{id}/connect")).chain(tunnel) {
             let upgrade = "Host: skep\r\nConnection: Upgrade\r\nUpgrade: tcp";
-            write!(stream, "POST /skep/v1/stack-keys/{id}/connect HTTP/1.1\r\n{upgrade}\r\n\r\n").expect("sent");
+            write!(stream, "POST {step} HTTP/1.1\r\n{upgrade}\r\n\r\n").expect("sent");
             let mut head = Vec::new();
             while !head.ends_with(b"\r\n\r\n") {
                 let mut byte = [0];
@@ -151,6 +156,30 @@ impl Owner {
     }
 }
 
+/// Checks the calls with which a key reaches a host.
+fn calls_on_hosts_are_refused(key: &Owner, node: &str) {
+    let is_refused = |response: String| assert!(response.starts_with("HTTP/1.1 403"), "{response}");
+    for (method, pattern) in routes().into_iter().filter(|(_, pattern)| pattern != "/_ping") {
+        let path = format!("{}?stack=blog", paths(&pattern, "blog_hidden")[0]);
+        is_refused(key.call_in(Some(format!("/skep/v1/nodes/{node}/tunnel")), &method, &path, "{}"));
+    }
+    let fill = |volume: &str, more: Option<(&str, Value)>| {
+        let labels = json!({"com.docker.stack.namespace": "shop"});
+        let mount = json!({"Type": "volume", "Source": volume, "Target": "/files", "VolumeOptions": {"Labels": labels}});
+        let mut body =
+            json!({"Image": "busybox:1.28", "Cmd": ["none"], "HostConfig": {"NetworkMode": "none", "Mounts": [mount]}});
+        more.into_iter().for_each(|(name, value)| body["HostConfig"][name] = value);
+        key.call("POST", &format!("/containers/create?name=skep-fill-{volume}"), &body.to_string())
+    };
+    is_refused(fill("blog_hidden", None));
+    is_refused(fill("shop_data", Some(("Binds", json!(["/:/host"])))));
+    assert!(fill("shop_data", None).starts_with("HTTP/1.1 201"));
+    is_refused(key.call("POST", "/containers/skep-fill-shop_data/start", ""));
+    for url in ["http://hidden.test/", "http://node:2377/"] {
+        is_refused(key.call("POST", "/skep/v1/entry/check", &json!({"Url": url}).to_string()));
+    }
+}
+
 #[test]
 fn no_route_gives_an_owner_the_objects_of_another() {
     let Some(bed) = Testbed::swarm_host(1, 1, |_| Vec::new()) else { return };
@@ -190,6 +219,7 @@ fn no_route_gives_an_owner_the_objects_of_another() {
         assert!(administrator.call("GET", path, "").contains(CANARY), "{path}");
     }
     let before = blog.sh(STATE).ok();
+    calls_on_hosts_are_refused(&owners[0], &blog.bed.node_id("manager"));
     for owner in &owners {
         let leaks = owner.leaks(&targets);
         assert!(leaks.is_empty(), "{:?}:\n{}", owner.key, leaks.join("\n\n"));
