@@ -124,15 +124,18 @@ impl HostKeys {
     }
 
     /// Deletes the cache mounts of builders whose keys are gone.
-    async fn remove_builders(&self, keys: &[StackKey]) {
+    fn remove_builders(&self, keys: &[StackKey]) {
         let owners: Vec<String> = keys.iter().map(owner).collect();
         lock(&self.opened).retain(|name, _| owners.contains(name));
-        for entry in std::fs::read_dir(&self.directory).into_iter().flatten().flatten() {
-            if !owners.iter().any(|owner| entry.file_name() == owner.as_str())
-                && let Err(error) = tokio::fs::remove_dir_all(entry.path()).await
-            {
-                tracing::warn!(%error, directory = %entry.path().display(), "keys: the caches of a removed key stay");
-            }
+        let all = std::fs::read_dir(&self.directory).into_iter().flatten().flatten();
+        for path in
+            all.filter(|entry| !owners.iter().any(|owner| entry.file_name() == owner.as_str())).map(|entry| entry.path())
+        {
+            tokio::task::spawn_blocking(move || {
+                if let Err(error) = skep_archive::remove_tree(&path) {
+                    tracing::warn!(%error, directory = %path.display(), "keys: the caches of a removed key stay");
+                }
+            });
         }
     }
 
@@ -154,7 +157,7 @@ impl HostKeys {
                         tracing::warn!("keys: {error}");
                     }
                     last_error = error;
-                    self.remove_builders(&keys).await;
+                    self.remove_builders(&keys);
                     written = Some((ids, tokio::time::Instant::now()));
                 }
             }

@@ -94,17 +94,18 @@ mod long {
         if let Some(why) = skep_e2e::missing() {
             return skip(why);
         }
-        let (Some(busybox), Ok(clients)) = (images::busybox(), std::env::var("SKEP_CLIENTS")) else {
-            return skip("needs busybox, and the clients that `cargo xtask test` installs");
+        let Some(busybox) = images::busybox() else { return skip("needs the static busybox") };
+        let Ok(clients) = std::env::var("SKEP_CLIENTS") else {
+            return skip("needs the clients that `cargo xtask test` installs");
         };
         let mut bed = Testbed::new("pipelines", 2);
         if ssh::start(&mut bed, RUNNER, &[SERVER]).is_none() {
             return skip("needs openssh-server");
         }
-        let ([keys, script], [workflow, gitlab]) = (&blocks("sh")[..], &blocks("yaml")[..]) else {
-            panic!("other blocks in the guide")
-        };
-        let (w, binary) = (&mut bed, testbed::binary().display().to_string());
+        let [keys, script] = blocks("sh")[..] else { panic!("the guide has other scripts") };
+        let [workflow, gitlab] = blocks("yaml")[..] else { panic!("the guide has other workflows") };
+        let w = &mut bed;
+        let binary = testbed::binary().display().to_string();
         let archive = images::archive(&busybox, "busybox:1.28");
         for (name, content) in [("script", script.as_bytes()), ("workflow", workflow.as_bytes()), ("busybox.tar", &archive)] {
             std::fs::write(w.dir.join(name), content).expect("written");
