@@ -7,6 +7,7 @@
 //! ```
 
 mod backend;
+pub(crate) mod earlier;
 mod fill;
 mod needs;
 mod networks;
@@ -41,7 +42,7 @@ use crate::server::authorize::ClientIdentity;
 use crate::server::hijack::{Hijack, relay};
 use crate::server::listen::serve_client;
 use crate::swarm::cluster::unexpected;
-use crate::swarm::services;
+use crate::swarm::{nodes, services};
 use crate::{ApiResult, ApiState};
 
 /// Min time between two records of a key's use. Each is a write, and a command opens many connections.
@@ -50,8 +51,6 @@ const USE_INTERVAL: Duration = Duration::from_secs(60);
 const REMOVAL_CHECK: Duration = Duration::from_millis(100);
 /// Bytes between a connection and its server.
 const BUFFER: usize = 256 << 10;
-/// Max host names of a key, and max ports. All keys are in one object.
-const MAX_GRANTS: usize = 20;
 
 /// The images and the builder of a key.
 #[derive(Clone)]
@@ -105,9 +104,11 @@ async fn find(app: &ApiState, id: &str) -> Handled<StackKey> {
 
 async fn shown(app: &ApiState, keys: Vec<StackKey>) -> Handled<Vec<KeyView>> {
     let services = services::fetch(app, ControlRequest::ListServices).await?;
+    let nodes: Vec<_> = nodes::fetch(app, ControlRequest::ListNodes).await?.into_iter().map(|view| view.node).collect();
     let view = |key: StackKey| KeyView {
+        has_services: services.iter().any(|service| rules::stack_of(&service.spec.labels) == key.stack),
         fingerprint: PublicKey::parse(&key.public_key).map(|public| public.fingerprint()).unwrap_or_default(),
-        host_access: rules::host_access(&key, &services),
+        host_access: rules::host_access(&key, &services, &nodes),
         id: key.id,
         stack: key.stack,
         previews: key.is_for_previews,
@@ -140,11 +141,6 @@ fn read(body: KeyBody) -> Result<StackKey, String> {
     let is_plain = |c: u8| c.is_ascii_alphanumeric() || matches!(c, b'-' | b'_');
     if !(1..=50).contains(&stack.len()) || !stack.bytes().all(is_plain) {
         return Err("a stack has a name of at most 50 letters, digits, hyphens and underscores".to_owned());
-    }
-    if hosts.len().max(ports.len()) > MAX_GRANTS {
-        return Err(format!(
-            "a key can have {MAX_GRANTS} host names and as many ports: use a wildcard, or deploy the stack yourself first"
-        ));
     }
     if ports.contains(&0) {
         return Err("invalid port 0: must be between 1 and 65535".to_owned());
@@ -181,7 +177,11 @@ pub(crate) async fn add(State(app): State<ApiState>, body: JsonBody) -> Handled 
 }
 
 pub(crate) async fn remove(State(app): State<ApiState>, Path(id): Path<String>) -> Handled {
-    change(&app, KeyRequest::Remove(id)).await?;
+    let matching: Vec<String> = all(&app).await?.into_iter().map(|key| key.id).filter(|full| full.starts_with(&id)).collect();
+    if matching.len() > 1 {
+        return Err(ApiError::invalid(format!("key {id} is ambiguous: use one of {}", matching.join(", "))));
+    }
+    change(&app, KeyRequest::Remove(matching.into_iter().next().unwrap_or(id))).await?;
     Ok(no_content())
 }
 

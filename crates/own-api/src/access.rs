@@ -108,6 +108,8 @@ pub struct KeyView {
     pub created_at: String,
     /// Time of its last connection, exact to a minute.
     pub used_at: Option<String>,
+    /// False if the stack is not deployed.
+    pub has_services: bool,
     /// The ways to a host that the stack has, and that the key can therefore use.
     pub host_access: Vec<String>,
 }

@@ -25,6 +25,9 @@ pub struct HistoryEntry {
     /// Number of the deploy to which a rollback has returned.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restores: Option<u64>,
+    /// A key has deployed it and the administrator asks, or the reverse. Each has its own names for builds.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_of_other_owner: bool,
     /// The services that it has changed, and those that it has inherited.
     pub services: Vec<ChangedService>,
 }

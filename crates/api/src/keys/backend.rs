@@ -23,7 +23,7 @@ use skep_types::object::{Network, Service};
 use skep_types::page::PageRole;
 use skep_types::recovery::{RecoveryPlan, RecoveryRequest, RecoveryStatus};
 use skep_types::site::{EntryRequest, EntryStatus};
-use skep_types::spec::{Labels, ServiceSpec};
+use skep_types::spec::{Labels, ServiceSpec, TaskSpec};
 use skep_types::stack::Stack;
 use skep_types::stack_key::StackKey;
 use skep_types::stack_plan::{PlannedDirectory, ServiceAction, StackGoal, StackPlan};
@@ -32,6 +32,7 @@ use skep_types::{NodeId, ServiceId};
 use tokio::io::DuplexStream;
 use tokio::sync::mpsc;
 
+use super::earlier;
 use super::rules::{self, Checked, Rules, Stage, Tables, stack_of};
 use crate::swarm::cluster::unexpected;
 use crate::{ApiResult, ObjectSource, PageLink, SwarmBackend};
@@ -97,13 +98,13 @@ impl KeyBackend {
 
     pub(super) async fn own_services(&self) -> ApiResult<Vec<Arc<Service>>> {
         let mut all = self.services(ControlRequest::ListServices).await?;
-        all.retain(|service| self.owns(&service.spec.labels));
+        all.retain(|service| rules::owns(&self.key, &service.spec));
         Ok(all)
     }
 
     async fn service(&self, target: &str) -> ApiResult<Arc<Service>> {
         let mut found = self.services(ControlRequest::GetService { target: target.to_owned() }).await?;
-        found.pop().filter(|service| self.owns(&service.spec.labels)).ok_or_else(|| not_found("service", target))
+        found.pop().filter(|service| rules::owns(&self.key, &service.spec)).ok_or_else(|| not_found("service", target))
     }
 
     async fn file(&self, kind: FileKind, target: &str) -> ApiResult<Arc<StoredFile>> {
@@ -111,11 +112,21 @@ impl KeyBackend {
         found.pop().filter(|file| self.owns(&file.spec.labels)).ok_or_else(|| not_found(kind.as_str(), target))
     }
 
+    async fn earlier(&self) -> ApiResult<Vec<ServiceSpec>> {
+        Ok(earlier::specs(&self.swarm.stack_versions(&self.key.stack, Vec::new()).await?))
+    }
+
+    /// Returns the settings of the key's tasks, and those that it can return to.
+    async fn kept_tasks(&self) -> ApiResult<Vec<TaskSpec>> {
+        let earlier = if self.key.is_for_previews { Vec::new() } else { self.earlier().await? };
+        let present = self.own_services().await?.into_iter().map(|service| service.spec.task.clone());
+        Ok(present.chain(earlier.into_iter().map(|spec| spec.task)).collect())
+    }
+
     /// Returns the networks that the key owns, or that its services are on.
     async fn visible_networks(&self, request: ControlRequest) -> ApiResult<Vec<Arc<Network>>> {
-        let services = self.own_services().await?;
-        let used: BTreeSet<_> =
-            services.iter().flat_map(|service| &service.spec.task.networks).map(|network| network.target).collect();
+        let tasks = self.kept_tasks().await?;
+        let used: BTreeSet<_> = tasks.iter().flat_map(|task| &task.networks).map(|network| network.target).collect();
         let mut all = self.networks(request).await?;
         all.retain(|network| self.owns(&network.spec.labels) || used.contains(&network.id));
         Ok(all)
@@ -123,9 +134,8 @@ impl KeyBackend {
 
     /// Returns the secrets or configs that the key owns, or that its containers get.
     async fn visible_files(&self, request: ControlRequest) -> ApiResult<Vec<Arc<StoredFile>>> {
-        let services = self.own_services().await?;
-        let used: BTreeSet<_> =
-            services.iter().flat_map(|service| &service.spec.task.container.files).map(|file| file.id).collect();
+        let tasks = self.kept_tasks().await?;
+        let used: BTreeSet<_> = tasks.iter().flat_map(|task| &task.container.files).map(|file| file.id).collect();
         let mut all = self.files(request).await?;
         all.retain(|file| self.owns(&file.spec.labels) || used.contains(&file.id));
         Ok(all)
@@ -139,7 +149,7 @@ impl KeyBackend {
         };
         let services = self.services(ControlRequest::ListServices).await?;
         let is_own: BTreeMap<ServiceId, bool> =
-            services.iter().map(|service| (service.id, self.owns(&service.spec.labels))).collect();
+            services.iter().map(|service| (service.id, rules::owns(&self.key, &service.spec))).collect();
         let was_own = |view: &TaskView| {
             let stack = view.spec.as_ref().map_or("", |spec| stack_of(&spec.container.labels));
             self.key.own(stack).is_some() && stack_in(&self.key, &view.task.service_name) == stack
@@ -157,15 +167,16 @@ impl KeyBackend {
         Ok(Tables {
             services: self.services(ControlRequest::ListServices).await?,
             networks: self.networks(ControlRequest::ListNetworks).await?,
+            earlier: self.earlier().await?,
             files: [secrets, self.files(ControlRequest::ListFiles { kind: FileKind::Config }).await?].concat(),
             settings: self.swarm.info().await.cluster.map(|cluster| cluster.spec.labels.clone()).unwrap_or_default(),
         })
     }
 
-    async fn check(&self, stack: &str, check: impl FnOnce(&Rules<'_>) -> Checked + Send) -> ApiResult<()> {
+    async fn check(&self, stack: &str, check: impl FnOnce(&mut Rules<'_>) -> Checked + Send) -> ApiResult<()> {
         self.check_stack(stack)?;
         let tables = self.tables().await?;
-        Rules::new(&self.key, &tables, stack).and_then(|rules| check(&rules)).map_err(denied)
+        Rules::new(&self.key, &tables, stack).and_then(|mut rules| check(&mut rules)).map_err(denied)
     }
 
     /// Checks a volume that the key fills or removes. Returns its stack.
@@ -183,7 +194,8 @@ impl KeyBackend {
     }
 
     async fn start(&self, stack: String, mut order: DeployOrder) -> ApiResult<ControlResponse> {
-        let check = |rules: &Rules<'_>| {
+        let check = |rules: &mut Rules<'_>| {
+            rules.expect(order.services.iter().flat_map(|service| &service.spec));
             let after = order.services.iter().flat_map(|service| &service.after).map(|step| &step.service);
             let names = order.services.iter().map(|service| &service.name).chain(after).chain(&order.removals);
             names.into_iter().try_for_each(|name| rules.check_name(name))?;
@@ -313,7 +325,7 @@ impl SwarmBackend for KeyBackend {
             }
             Request::GetStackHistory { stack }
             | Request::Deploy { stack, request: DeployRequest::Get | DeployRequest::Cancel } => {
-                self.check_stack(&stack)?;
+                self.check(&stack, |_| Ok(())).await?;
                 self.swarm.call(request).await
             }
             Request::Deploy { stack, request: DeployRequest::Start(order) } => self.start(stack, order).await,
@@ -352,27 +364,36 @@ impl SwarmBackend for KeyBackend {
     }
 
     async fn stack_versions(&self, name: &str, older: Vec<StackChange>) -> ApiResult<Stack> {
-        self.check_stack(name)?;
+        self.check(name, |_| Ok(())).await?;
         self.swarm.stack_versions(name, older).await
     }
 
     async fn plan_stack(&self, name: &str, goal: &StackGoal, simulates: bool) -> ApiResult<StackPlan> {
+        let mut goal = goal.clone();
         // A plan compares the goal with existing objects, and its errors describe them.
-        let check_goal = |rules: &Rules<'_>| {
-            let StackGoal::Files(files) = goal else { return Ok(()) };
+        let check_goal = |rules: &mut Rules<'_>| {
+            let StackGoal::Files(files) = &mut goal else { return Ok(()) };
+            rules.expect(files.services.iter().map(|service| &service.spec));
+            if let Some(facts) = &mut files.facts {
+                // Only the administrator can turn a directory into a volume.
+                facts.volumes.retain(|path, _| !rules.binds(path));
+                facts.volumes.values().chain(&facts.filled).try_for_each(|name| rules.check_mounted(name))?;
+            }
             files.networks.iter().try_for_each(|network| rules.check_network(&network.spec))?;
             files.files.iter().try_for_each(|file| rules.check_file(&file.spec))?;
             files.unselected.iter().try_for_each(|service| rules.check_name(&service.spec.name))?;
             files.services.iter().try_for_each(|service| rules.check_service(&service.spec, Stage::Requested))
         };
         self.check(name, check_goal).await?;
-        let plan = self.swarm.plan_stack(name, goal, simulates).await?;
-        let check_plan = |rules: &Rules<'_>| {
+        let plan = self.swarm.plan_stack(name, &goal, simulates).await?;
+        let check_plan = |rules: &mut Rules<'_>| {
             if let Some(path) = plan.unknown_paths.first().or(plan.directories.first().map(|directory| &directory.path)) {
                 return Err(format!("this key cannot use the path {path} of a node: an administrator must deploy this change"));
             }
+            rules.expect(plan.services.iter().map(|service| &service.spec));
             let mut changed = plan.services.iter().filter(|service| service.action != ServiceAction::Keep);
-            changed.try_for_each(|service| rules.check_service(&service.spec, Stage::Final))
+            let stage = if simulates { Stage::Shown } else { Stage::Final };
+            changed.try_for_each(|service| rules.check_service(&service.spec, stage))
         };
         self.check(name, check_plan).await?;
         Ok(plan)

@@ -7,6 +7,7 @@ use serde::Deserialize;
 use serde_json::json;
 use skep_types::history::STACK_LABEL;
 use skep_types::image::ImagePin;
+use skep_types::program::is_program;
 use skep_types::stack::{FILL_PREFIX, FILL_ROOT};
 use skep_types::stack_key::OwnStack;
 use skep_types::volume::PREVIEW_LABEL;
@@ -55,7 +56,8 @@ pub(super) async fn create(
     let has_own_labels = labels.get(STACK_LABEL).is_some_and(|label| label == stack)
         && labels.get(PREVIEW_LABEL).map(String::as_str) == preview
         && needs::reserved(&labels).next().is_none();
-    if body != expected || !has_own_labels {
+    let is_program = is_program(body["Image"].as_str().unwrap_or_default());
+    if body != expected || !has_own_labels || is_program {
         return Err(denied(format!("this key can only create {name} as skep up does")));
     }
     // The engine looks among the names of the administrator.

@@ -36,6 +36,8 @@ pub(super) enum Need {
     /// The label that makes a volume end with the preview of this name.
     PreviewVolume(String),
     Network(NetworkId),
+    /// A further name of a service in a network.
+    Alias(NetworkId, String),
     /// A secret or config in the containers.
     File(FileKind, String),
     /// A secret or config for the entries.
@@ -108,6 +110,17 @@ fn host_need(task: &TaskSpec, access: &HostAccess) -> Need {
     Need::Host { what: access.to_string(), values, is_path: access.kind == AccessKind::BindMount }
 }
 
+/// Returns a need for a mount whose placeholders read labels. Other labels would make it another path or volume.
+fn with_labels(mount: &Mount, labels: &Labels) -> Option<Need> {
+    let texts = Vec::from_iter(
+        [&mount.source, &mount.subpath].into_iter().chain(mount.volume_options.values()).chain(mount.volume_labels.values()),
+    );
+    let is_read = |label: &str| texts.iter().any(|text| text.contains(label));
+    let read = Vec::from_iter(labels.iter().filter(|(label, _)| is_read(label)));
+    let what = format!("labels in the placeholders of the mount at {}", mount.target);
+    (is_read("{{") && is_read("Labels")).then(|| Need::Host { what, values: format!("{texts:?} {read:?}"), is_path: false })
+}
+
 fn of_task(task: &TaskSpec, needs: &mut BTreeSet<Need>) {
     // Without `..`, so that a new field does not compile until it has a decision.
     #[rustfmt::skip]
@@ -145,6 +158,9 @@ fn of_task(task: &TaskSpec, needs: &mut BTreeSet<Need>) {
         settings.iter().flat_map(|settings| [&settings.host.ipc_mode, &settings.host.sharing.pid, &settings.host.network_mode]);
     needs.extend(modes.filter_map(|mode| HostSettings::lender(mode)).map(|name| Need::Service(name.to_owned())));
     needs.extend(networks.iter().map(|network| Need::Network(network.target)));
+    for network in networks {
+        needs.extend(network.aliases.iter().map(|alias| Need::Alias(network.target, alias.to_ascii_lowercase())));
+    }
     needs.extend(files.iter().map(|file| Need::File(file.kind, file.name.clone())));
 }
 
@@ -158,6 +174,12 @@ fn of_traefik(spec: &ServiceSpec, middlewares: &Middlewares, needs: &mut BTreeSe
         .keys()
         .filter_map(|key| Some(key.to_ascii_lowercase().strip_prefix(MIDDLEWARES)?.split('.').next()?.to_owned()));
     needs.extend(defined.map(Need::Middleware));
+    // Other services get a middleware at their next update.
+    let logins = traefik_labels(&spec.labels).filter(|(key, _)| key.to_ascii_lowercase().ends_with(".forwardauth.address"));
+    let host = |address: &str| {
+        address.split("://").nth(1).and_then(|rest| rest.split([':', '/', '?']).next()).unwrap_or(address).to_owned()
+    };
+    needs.extend(logins.map(|(_, address)| Need::Login(host(address))));
     match traefik::read(&spec.labels, &spec.endpoint.ports, middlewares) {
         Ok(groups) => groups.into_iter().map(|group| group.options).collect(),
         Err(cause) => {
@@ -180,6 +202,7 @@ pub(super) fn of(spec: &ServiceSpec, middlewares: &Middlewares) -> BTreeSet<Need
     let ServiceSpec { labels, task, endpoint, name: _, mode: _, update: _, rollback: _, traefik: _, omitted: _ } = spec;
     let mut needs = BTreeSet::new();
     of_task(task, &mut needs);
+    needs.extend(task.container.mounts.iter().filter_map(|mount| with_labels(mount, labels)));
     needs.extend(endpoint.ports.iter().filter(|port| port.published != 0).map(|port| Need::Port(port.published)));
     let groups = of_traefik(spec, middlewares, &mut needs);
     for group in groups.into_iter().chain(hosts::read(labels).ok().flatten()) {

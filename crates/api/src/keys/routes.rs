@@ -61,6 +61,7 @@ pub(super) fn router(app: ApiState) -> Router {
         .route("/skep/v1/build", post(builds::build_with_events))
         .route("/session", post(buildkit::session))
         .route("/grpc", post(buildkit::grpc))
+        .route("/images/json", get(images::list))
         .route("/images/create", post(images::create))
         .route("/images/load", post(images::load))
         .route("/images/{*name}", get(images::get).post(images::post).delete(fill::remove_image))

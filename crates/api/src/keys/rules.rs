@@ -11,11 +11,11 @@ use skep_options::hosts::traefik::{Middlewares, Replace};
 use skep_options::{EXPIRES, protect};
 use skep_types::file::{FileKind, FileSpec, StoredFile};
 use skep_types::history::STACK_LABEL;
-use skep_types::host_access;
+use skep_types::host_access::{self, CONFINED_LABEL};
 use skep_types::hosts::HostPath;
-use skep_types::object::{Network, Service};
+use skep_types::object::{Network, Node, Service};
 use skep_types::reference::Reference;
-use skep_types::spec::{Labels, NetworkSpec, ServiceSpec};
+use skep_types::spec::{Labels, MountKind, NetworkSpec, ServiceSpec};
 use skep_types::stack::RUN_STACK_LABEL;
 use skep_types::stack_key::{OwnStack, PREVIEW_PREFIX, StackKey};
 
@@ -39,10 +39,34 @@ pub(super) fn own<'a>(key: &StackKey, stack: &'a str) -> Result<OwnStack<'a>, St
 }
 
 /// Returns the ways to a host that the stacks of a key have.
-pub(super) fn host_access(key: &StackKey, services: &[Arc<Service>]) -> Vec<String> {
-    let own = services.iter().filter(|service| key.own(stack_of(&service.spec.labels)).is_some());
-    let all = own.flat_map(|service| host_access::of_task(&service.spec.task)).filter(|access| !access.is_bind_of("/dev/null"));
-    Vec::from_iter(all.map(|access| access.to_string()).collect::<BTreeSet<_>>())
+pub(super) fn host_access(key: &StackKey, services: &[Arc<Service>], nodes: &[Arc<Node>]) -> Vec<String> {
+    let mut all = BTreeSet::new();
+    for task in services.iter().filter(|service| owns(key, &service.spec)).map(|service| &service.spec.task) {
+        let reaching = host_access::of_task(task).into_iter().filter(|access| !access.is_bind_of("/dev/null"));
+        all.extend(reaching.map(|access| access.to_string()));
+        let directories =
+            task.container.mounts.iter().flat_map(|mount| nodes.iter().filter_map(|node| node.directory(&mount.source)));
+        all.extend(directories.map(|directory| format!("the directory {}", directory.path)));
+    }
+    Vec::from_iter(all)
+}
+
+/// True for a service that a key for previews must not reach: an administrator has given it objects of production, with `--with-external`.
+fn is_open_preview(key: &StackKey, spec: &ServiceSpec) -> bool {
+    key.is_for_previews && spec.labels.contains_key(STACK_LABEL) && !spec.labels.contains_key(CONFINED_LABEL)
+}
+
+/// True for a service of a key.
+pub(super) fn owns(key: &StackKey, spec: &ServiceSpec) -> bool {
+    key.own(stack_of(&spec.labels)).is_some() && !is_open_preview(key, spec)
+}
+
+/// Returns the registries from which the tasks of a service pull.
+fn registries(spec: &ServiceSpec) -> impl Iterator<Item = String> {
+    let container = &spec.task.container;
+    let mounted = container.mounts.iter().filter(|mount| mount.kind == MountKind::Image).map(|mount| &mount.source);
+    let names = mounted.filter(|source| !source.starts_with("sha256:")).chain([&container.image]);
+    names.filter_map(|name| Reference::parse(name).ok()).map(|name| name.registry)
 }
 
 fn compile(regex: &str, replacement: &str) -> Option<Replace> {
@@ -57,6 +81,8 @@ pub(super) struct Tables {
     pub(super) services: Vec<Arc<Service>>,
     pub(super) networks: Vec<Arc<Network>>,
     pub(super) files: Vec<Arc<StoredFile>>,
+    /// Specs of the key's main stack whose rights it keeps, see [`super::earlier`].
+    pub(super) earlier: Vec<ServiceSpec>,
     /// Labels of the swarm.
     pub(super) settings: Labels,
 }
@@ -66,6 +92,8 @@ pub(super) struct Tables {
 pub(super) enum Stage {
     /// As in the files. The plan still turns directories into volumes.
     Requested,
+    /// In a plan that is only shown. A dry run has not built its images.
+    Shown,
     /// As the managers would store it.
     Final,
 }
@@ -91,8 +119,27 @@ impl<'a> Rules<'a> {
         // A job of `service run` must not keep a right that the administrator has taken from its service.
         let of_stack =
             tables.services.iter().filter(|service| service.spec.labels.get(STACK_LABEL).is_some_and(|name| name == stack));
-        let deployed = of_stack.map(|service| needs::of(&service.spec, &middlewares)).collect();
+        let of_stack = Vec::from_iter(of_stack.map(|service| &service.spec));
+        if of_stack.iter().any(|spec| is_open_preview(key, spec)) {
+            return Err(format!(
+                "this key cannot use the preview {stack}: an administrator has deployed it with --with-external"
+            ));
+        }
+        let earlier = tables.earlier.iter().filter(|_spec| own == OwnStack::Main);
+        let deployed = of_stack.into_iter().chain(earlier).map(|spec| needs::of(spec, &middlewares)).collect();
         Ok(Self { key, tables, stack, own, middlewares, deployed, others: OnceCell::new() })
+    }
+
+    /// Reads Traefik's labels as they will be after the deploy of these services.
+    pub(super) fn expect<'b>(&mut self, specs: impl Iterator<Item = &'b ServiceSpec>) {
+        self.middlewares = Middlewares::new(compile);
+        let mut replaced = BTreeSet::new();
+        for spec in specs {
+            self.middlewares.add(&spec.labels);
+            replaced.insert(&spec.name);
+        }
+        let others = self.tables.services.iter().filter(|service| !replaced.contains(&service.spec.name));
+        others.for_each(|service| self.middlewares.add(&service.spec.labels));
     }
 
     fn foreign_services(&self) -> impl Iterator<Item = &'a ServiceSpec> {
@@ -111,6 +158,7 @@ impl<'a> Rules<'a> {
     /// True if the main stack of a preview has such a need.
     fn main_has(&self, is_meant: impl Fn(&Need) -> bool) -> bool {
         self.others().iter().any(|(stack, need)| *stack == self.key.stack && is_meant(need))
+            || self.tables.earlier.iter().any(|spec| needs::of(spec, &self.middlewares).iter().any(&is_meant))
     }
 
     /// True for a name that the stack can give to a new object. The names of a stack `shop_old` also begin with `shop_`.
@@ -139,7 +187,12 @@ impl<'a> Rules<'a> {
     }
 
     fn is_own_volume(&self, name: &str) -> bool {
-        self.is_own_name(name) && !self.others().iter().any(|(_, need)| matches!(need, Need::Volume(other) if other == name))
+        // A placeholder can stand for any text.
+        let covers = |template: &str, other: &str| {
+            template.split_once("{{").is_some_and(|(start, _)| self.is_own_name(start) && other.starts_with(start))
+        };
+        let is_same = |other: &str| other == name || covers(name, other) || covers(other, name);
+        self.is_own_name(name) && !self.others().iter().any(|(_, need)| matches!(need, Need::Volume(other) if is_same(other)))
     }
 
     fn is_own_host(&self, host: &str) -> bool {
@@ -167,6 +220,12 @@ impl<'a> Rules<'a> {
                 Some(network) => stack_of(&network.spec.labels) == self.stack,
                 None => id.predefined_name().is_none(),
             },
+            Need::Alias(network, alias) => {
+                let is_member = |spec: &&ServiceSpec| spec.task.networks.iter().any(|other| other.target == *network);
+                !self.foreign_services().filter(is_member).any(|spec| spec.name.eq_ignore_ascii_case(alias))
+                    && !self.others().iter().any(|(_, other)| other == need)
+                    || self.is_free(&Need::Network(*network))
+            }
             Need::File(kind, name) => self.is_own_file(*kind, name),
             // Only the entries get the content.
             Need::EntryFile(kind, name) => self.is_own_file(*kind, name) || (!is_main && self.main_has(|other| other == need)),
@@ -195,7 +254,8 @@ impl<'a> Rules<'a> {
             OwnStack::Main => "an administrator must deploy this change",
             OwnStack::Preview(_) => "replace it in compose.preview.yaml",
         };
-        let or_flag = |flag: String| format!("{deploy}, or add the key again with {flag}");
+        let previews = if self.key.is_for_previews { "--previews " } else { "" };
+        let or_flag = |flag: String| format!("{deploy}, or run skep stack key add {previews}{flag} {} KEY.pub", self.key.stack);
         let (what, remedy) = match need {
             Need::Host { what, .. } => (what.clone(), deploy.to_owned()),
             Need::Image(name) => {
@@ -205,6 +265,9 @@ impl<'a> Rules<'a> {
             Need::Volume(name) => (format!("the volume {name}"), deploy.to_owned()),
             Need::PreviewVolume(stack) => (format!("a volume of the preview {stack}"), "remove its label".to_owned()),
             Need::Network(_) => ("a network outside of its stack".to_owned(), deploy.to_owned()),
+            Need::Alias(_, alias) => {
+                (format!("the name {alias}, which another stack has in a shared network"), "rename it".to_owned())
+            }
             Need::File(kind, name) | Need::EntryFile(kind, name) => {
                 (format!("the {} {name}", kind.as_str()), deploy.to_owned())
             }
@@ -213,7 +276,7 @@ impl<'a> Rules<'a> {
                     OwnStack::Main => host,
                     OwnStack::Preview(_) => host.split_once('.').map_or(host.as_str(), |(_, main)| main),
                 };
-                (format!("the host name {host}{path}"), or_flag(format!("--host {main}")))
+                (format!("the host name {host}{}", path.trim_end_matches('/')), or_flag(format!("--host {main}")))
             }
             Need::Login(name) => (format!("the login at {name}"), format!("name a service {}_…, or {deploy}", self.stack)),
             Need::Traefik(_, cause) => (format!("labels of Traefik that Skep cannot read ({cause})"), deploy.to_owned()),
@@ -252,6 +315,19 @@ impl<'a> Rules<'a> {
         if self.is_own_service(name) { Ok(()) } else { Err(self.refusal(&Need::Service(name.to_owned()))) }
     }
 
+    /// True if a service of the stack has a bind mount of this path.
+    pub(super) fn binds(&self, path: &str) -> bool {
+        let own = self.tables.services.iter().filter(|service| stack_of(&service.spec.labels) == self.stack);
+        own.flat_map(|service| &service.spec.task.container.mounts)
+            .any(|mount| mount.kind == MountKind::Bind && mount.source == path)
+    }
+
+    /// Checks a volume that a service is to mount.
+    pub(super) fn check_mounted(&self, name: &str) -> Checked {
+        let need = Need::Volume(name.to_owned());
+        if self.deployed.iter().any(|service| service.contains(&need)) { Ok(()) } else { self.check_volume(name) }
+    }
+
     pub(super) fn check_volume(&self, name: &str) -> Checked {
         let need = Need::Volume(name.to_owned());
         if self.is_free(&need) { Ok(()) } else { Err(self.refusal(&need)) }
@@ -261,7 +337,14 @@ impl<'a> Rules<'a> {
         self.check_identity("service", &spec.name, &spec.labels, self.is_own_service(&spec.name))?;
         let refuse = |text: String| Err(format!("service {}: {text}", spec.name));
         let mut needs = needs::of(spec, &self.middlewares);
-        needs.retain(|need| stage == Stage::Final || !matches!(need, Need::Host { is_path: true, .. }));
+        needs.retain(|need| match need {
+            Need::Host { is_path: true, .. } => stage != Stage::Requested,
+            Need::Image(_) => stage == Stage::Final,
+            _ => true,
+        });
+        if is_open_preview(self.key, spec) {
+            return refuse("this key cannot use --with-external".to_owned());
+        }
         // The managers find a file by its ID.
         for file in &spec.task.container.files {
             let stored = self.tables.files.iter().find(|stored| stored.id == file.id);
@@ -276,12 +359,20 @@ impl<'a> Rules<'a> {
         if let Some(need) = needs.first().filter(|_first| !self.deployed.iter().any(|service| needs.is_subset(service))) {
             return refuse(self.refusal(need));
         }
-        let registry = |spec: &ServiceSpec| Reference::parse(&spec.task.container.image).ok().map(|name| name.registry);
-        let keeps_credentials = |old: &&ServiceSpec| old.task.registry_auth.is_some() && spec.task.registry_auth.is_none();
-        if self.service(&spec.name).filter(keeps_credentials).is_some_and(|old| registry(old) != registry(spec)) {
+        if !self.may_send_password(spec) {
             return refuse("another registry would get its stored password: use --with-registry-auth".to_owned());
         }
         Ok(())
+    }
+
+    /// False if credentials that the service has stored would go to a registry for which they were not given.
+    fn may_send_password(&self, spec: &ServiceSpec) -> bool {
+        let Some(service) = self.tables.services.iter().find(|service| service.spec.name == spec.name) else { return true };
+        let Some(sent) = spec.task.registry_auth.as_ref().or(service.spec.task.registry_auth.as_ref()) else { return true };
+        let stored = [Some(&service.spec), service.previous_spec.as_deref()].into_iter().flatten();
+        let given: BTreeSet<String> =
+            stored.filter(|old| old.task.registry_auth.as_ref() == Some(sent)).flat_map(registries).collect();
+        given.is_empty() || registries(spec).all(|registry| given.contains(&registry))
     }
 
     pub(super) fn check_network(&self, spec: &NetworkSpec) -> Checked {
@@ -310,7 +401,9 @@ impl<'a> Rules<'a> {
         // A template reads only the files of its task.
         let FileSpec { kind, name, labels, driver, data: _, template: _ } = spec;
         self.check_identity(kind.as_str(), name, labels, self.is_own_file(*kind, name))?;
-        let is_stored = |file: &Arc<StoredFile>| file.spec.name == *name && file.spec.driver == *driver;
+        // A plugin reads the labels, for example as the path of the secret.
+        let is_stored =
+            |file: &Arc<StoredFile>| file.spec.name == *name && file.spec.driver == *driver && file.spec.labels == *labels;
         if driver.is_some() && !self.tables.files.iter().any(is_stored) {
             return Err(format!("secret {name}: this key cannot use a plugin: an administrator must deploy this change"));
         }

@@ -188,9 +188,9 @@ fn host_names_are_given_or_follow_from_those_of_the_stack() {
 #[test]
 fn names_of_a_stack_with_the_same_start_are_foreign() {
     let mut swarm = Swarm::new();
-    assert!(swarm.allows("shop", &volume("shop_old_db")) && swarm.allows("shop", &volume("shop_{{.Task.Slot}}")));
+    assert!(swarm.allows("shop", &volume("shop_old_db")) && swarm.allows("shop", &volume("shop_o{{.Task.Slot}}")));
     swarm.deploy("shop_old", &json!({}));
-    for patch in [volume("shop_old_db"), volume("shop_{{.Task.Slot}}"), volume("shop_shared"), json!({"Name": "shop_old_web"})]
+    for patch in [volume("shop_old_db"), volume("shop_o{{.Task.Slot}}"), volume("shop_shared"), json!({"Name": "shop_old_web"})]
     {
         assert!(!swarm.allows("shop", &patch), "{patch}");
     }
@@ -219,4 +219,58 @@ fn stored_password_goes_to_no_other_registry() {
     swarm.tables.services.push(Arc::new(Service::new(ServiceId(9), deployed, Time(0))));
     assert!(swarm.allows("shop", &json!({})));
     assert!(!swarm.allows("shop", &container(&json!({"Image": format!("registry.test/{IMAGE}")}))));
+    let mount = json!({"Type": "image", "Source": format!("registry.test/{IMAGE}"), "Target": "/mnt"});
+    assert!(!swarm.allows("shop", &container(&json!({"Mounts": [mount]}))));
+    let mut moved = read("shop", &container(&json!({"Image": format!("registry.test/{IMAGE}")}))).expect("a spec");
+    for (credentials, is_allowed) in [("password", false), ("its own", true)] {
+        moved.task.registry_auth = Some(credentials.into());
+        assert_eq!(swarm.rules("shop").check_service(&moved, Stage::Final).is_ok(), is_allowed);
+    }
+}
+
+#[test]
+fn placeholders_lead_to_no_other_volume_or_path() {
+    let mut swarm = Swarm::new();
+    swarm.deploy("wiki", &volume("shop_x{{.Task.Slot}}"));
+    for name in ["shop_{{\"shared\"}}", "shop_x1", "shop_y{{.Service.Labels.v}}"] {
+        assert!(!swarm.allows("shop", &volume(name)), "{name}");
+    }
+    let bind = |directory: &str, other: &str| {
+        let mut patch =
+            container(&json!({"Mounts": [{"Type": "bind", "Source": "/srv/{{.Service.Labels.place}}", "Target": "/mnt"}]}));
+        patch["Labels"] = json!({"place": directory, "version": other});
+        patch
+    };
+    swarm.deploy("shop", &bind("shop", "1"));
+    assert!(swarm.allows("shop", &bind("shop", "2")) && !swarm.allows("shop", &bind("../etc", "1")));
+}
+
+#[test]
+fn names_in_a_shared_network_belong_to_their_first_owner() {
+    let mut swarm = Swarm::new();
+    let alias = |name: &str| json!({"TaskTemplate": {"Networks": [{"Target": "blog_net", "Aliases": [name]}]}});
+    swarm.deploy("wiki", &alias("auth"));
+    swarm.deploy("shop", &alias("web"));
+    assert_eq!(["web", "new", "Auth", "wiki_web"].map(|name| swarm.allows("shop", &alias(name))), [true, true, false, false]);
+}
+
+#[test]
+fn middleware_can_come_with_its_user_but_names_no_foreign_login() {
+    let swarm = Swarm::new();
+    let with = |name: &str, labels: Value| read("shop", &json!({"Name": name, "Labels": labels})).expect("a spec");
+    let login = |address: &str| {
+        with("shop_a", json!({"traefik.enable": "true", "traefik.http.middlewares.m.forwardauth.address": address}))
+    };
+    let user = with(
+        "shop_b",
+        json!({
+            "traefik.enable": "true", "traefik.http.routers.r.rule": "Host(`new.example.com`)", "traefik.http.routers.r.middlewares": "m",
+            "traefik.http.services.r.loadbalancer.server.port": "80",
+        }),
+    );
+    let own = login("http://shop_auth:80/check");
+    let mut rules = swarm.rules("shop");
+    rules.expect([&own, &user].into_iter());
+    assert_eq!([&own, &user].map(|spec| rules.check_service(spec, Stage::Final)), [Ok(()), Ok(())]);
+    assert!(rules.check_service(&login("http://blog_web:80/private"), Stage::Final).is_err());
 }

@@ -16,11 +16,15 @@ use skep_types::stack::{Stack, StackVersion, VersionChange};
 
 use crate::ApiState;
 use crate::error::{ApiError, Handled};
+use crate::keys::earlier::is_of_key;
 use crate::swarm::settings_json::OwnFields;
 use crate::swarm::spec_write;
 
 pub(crate) async fn history(State(app): State<ApiState>, Path(stack): Path<String>) -> Handled {
-    let mut entries: Vec<HistoryEntry> = versions(&app, &stack).await?.versions.iter().rev().map(shown).collect();
+    // Only the administrator's sockets manage keys.
+    let is_key = app.keys.is_none();
+    let entry = |version| HistoryEntry { is_of_other_owner: is_of_key(version) != is_key, ..shown(version) };
+    let mut entries: Vec<HistoryEntry> = versions(&app, &stack).await?.versions.iter().rev().map(entry).collect();
     mark_complete(&mut entries);
     Ok(Json(entries).into_response())
 }
@@ -58,6 +62,7 @@ fn shown(version: &StackVersion) -> HistoryEntry {
         author: version.author.clone(),
         commit: version.commit.clone(),
         restores: version.restores,
+        is_of_other_owner: false,
         services: version.changes.iter().map(service).collect(),
     }
 }

@@ -130,7 +130,7 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
     // The mounts and nodes of a service also depend on the others.
     context.unselected = stack.services.extract_if(.., |service| !selected.contains(&service.name)).collect();
     uploads.keep_for(&stack);
-    let outdated = build_images(app, matches, &builds, &mut stack).await?;
+    let outdated = build_images(app, matches, &builds, &before, &mut stack).await?;
     if !builds.is_empty() {
         // A build can take long.
         before = DeployedServices::read(app.client().await?, &name).await?;
@@ -168,10 +168,18 @@ async fn build_images(
     app: &App,
     matches: &Matches,
     builds: &[ServiceBuild],
+    before: &DeployedServices,
     stack: &mut Stack,
 ) -> Result<Vec<String>, Failure> {
     if matches.on("no-build") {
-        build::check_built(app, &stack.name, builds).await?;
+        let running = build::of_other_owner(app, stack, builds, before).await?;
+        stack
+            .services
+            .iter_mut()
+            .filter(|service| running.contains(&service.image))
+            .for_each(|service| service.pull = PullPolicy::Never);
+        let own = builds.iter().filter(|build| !running.contains(&build.image));
+        build::check_built(app, &stack.name, own).await?;
     }
     let outdated = build::all(app, matches, builds).await?;
     for service in &mut stack.services {

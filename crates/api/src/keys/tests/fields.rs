@@ -74,8 +74,11 @@ fn each_field_of_a_service_has_a_decision() {
         ("Labels", json!({"Labels": {STACK_LABEL: "blog"}})),
         ("Labels", json!({"Labels": {"com.skep.run.stack": "blog"}})),
         ("EndpointSpec.Ports.PublishedPort", json!({"EndpointSpec": {"Ports": [{"TargetPort": 80, "PublishedPort": 2377}]}})),
-        ("Networks.Target", json!({"Networks": [{"Target": "blog_net"}]})),
-        ("TaskTemplate.Networks.Target", json!({"TaskTemplate": {"Networks": [{"Target": "host"}]}})),
+        ("Networks.Target Networks.Aliases", json!({"Networks": [{"Target": "blog_net"}]})),
+        (
+            "TaskTemplate.Networks.Target TaskTemplate.Networks.Aliases",
+            json!({"TaskTemplate": {"Networks": [{"Target": "host"}]}}),
+        ),
         ("TaskTemplate.Networks.Target", json!({"TaskTemplate": {"Networks": [{"Target": "bridge"}]}})),
         ("TaskTemplate.LogDriver.Name", json!({"TaskTemplate": {"LogDriver": {"Name": "syslog"}}})),
         (
@@ -84,8 +87,8 @@ fn each_field_of_a_service_has_a_decision() {
         ),
     ];
     let harmless = "EndpointSpec.Mode EndpointSpec.Ports.HostIP EndpointSpec.Ports.Name EndpointSpec.Ports.Protocol \
-        EndpointSpec.Ports.PublishMode EndpointSpec.Ports.TargetPort Mode. Networks.Aliases Networks.DriverOpts RollbackConfig. UpdateConfig. \
-        TaskTemplate.ForceUpdate TaskTemplate.Runtime TaskTemplate.Networks.Aliases TaskTemplate.Networks.DriverOpts TaskTemplate.Placement. \
+        EndpointSpec.Ports.PublishMode EndpointSpec.Ports.TargetPort Mode. Networks.DriverOpts RollbackConfig. UpdateConfig. \
+        TaskTemplate.ForceUpdate TaskTemplate.Runtime TaskTemplate.Networks.DriverOpts TaskTemplate.Placement. \
         TaskTemplate.Resources. TaskTemplate.RestartPolicy.";
     assert_decided(&Vec::from_iter(all.iter().filter(|field| !field.starts_with(start)).cloned()), harmless, &outer);
     assert_refused(&outer, |_, patch| patch.clone());

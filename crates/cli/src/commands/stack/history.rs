@@ -18,7 +18,7 @@ use crate::output::list::{self, List};
 use crate::output::{print, warn};
 
 /// Returns the changes of a stack's services as the daemon lists them, or an empty list if the stack does not exist.
-async fn changes(client: &Client, stack: &str) -> Result<Vec<HistoryEntry>, ClientError> {
+pub(crate) async fn changes(client: &Client, stack: &str) -> Result<Vec<HistoryEntry>, ClientError> {
     match client.get_as(&format!("/skep/v1/stacks/{}/history", escape(stack))).await {
         Err(ClientError::Refused { status: 404, .. }) => Ok(Vec::new()),
         result => result,

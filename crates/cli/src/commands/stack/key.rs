@@ -31,7 +31,7 @@ pub(super) const GROUP: Command = Command::group(
         Command::new(
             "add",
             "[OPTIONS] STACK FILE",
-            "Let the SSH key with this public file ('-' for stdin) deploy a stack and its previews",
+            "Let the SSH key with this public file ('-' for stdin) deploy a stack and its previews, or give it more host names and ports",
             Arity::Exactly(2),
             &[ADD],
             |a, m| Box::pin(add(a, m)),
@@ -85,8 +85,11 @@ fn read(path: &str) -> Result<String, Failure> {
 }
 
 async fn add(app: &App, matches: &Matches) -> Result<u8, Failure> {
-    let port =
-        |text: &String| text.trim().parse().map_err(|_| Failure::invalid_flag("port", text, "must be between 1 and 65535"));
+    let port = |text: &String| {
+        text.trim()
+            .parse()
+            .map_err(|_| Failure::invalid_flag("port", text, "use one number from 1 to 65535, which stands for TCP and UDP"))
+    };
     let body = KeyBody {
         stack: matches.arg(0).to_owned(),
         public_key: read(matches.arg(1))?,
@@ -99,6 +102,11 @@ async fn add(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let stack = &key.stack;
     let what = if key.previews { format!("previews of {stack}") } else { format!("{stack} and its previews") };
     note(&format!("With this key, ssh://root@MANAGER deploys {what}. Previews have names such as pr-42.\n"));
+    if !key.has_services {
+        note(&format!(
+            "The stack {stack} is not deployed, so the key has only the host names and ports of --host and --port.\n"
+        ));
+    }
     if !key.host_access.is_empty() {
         note(&format!("WARNING: {stack} reaches its nodes, and so does the key, through {}.\n", key.host_access.join(", ")));
     }

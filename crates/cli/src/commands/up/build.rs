@@ -1,15 +1,21 @@
 //! Builds the images of a Compose file: on the manager, or with `--build-here` on this computer.
 
 use std::process::Stdio;
+use std::time::UNIX_EPOCH;
 
-use skep_compose::ServiceBuild;
+use serde_json::Value;
+use skep_compose::{ServiceBuild, Stack};
 use skep_own_api::images::ListedImage;
+use skep_units::date::parse;
 use tokio::io::AsyncWriteExt;
 
 use super::sources;
+use super::start::DeployedServices;
 use crate::app::{App, Failure};
 use crate::commands::build;
 use crate::commands::image::send;
+use crate::commands::stack::history;
+use crate::commands::stack::plan::IMAGE;
 use crate::grammar::Matches;
 use crate::output::human::{cause, short_id};
 use crate::output::{print, warn};
@@ -64,10 +70,38 @@ pub(super) async fn all(app: &App, matches: &Matches, builds: &[ServiceBuild]) -
     Ok(Vec::new())
 }
 
+/// For `--no-build`: returns the images whose last build is that of another owner, such as the key of a pipeline. Their names stand for an
+/// earlier build here, or for none.
+pub(super) async fn of_other_owner(
+    app: &App,
+    stack: &Stack,
+    builds: &[ServiceBuild],
+    before: &DeployedServices,
+) -> Result<Vec<String>, Failure> {
+    let history = history::changes(app.client().await?, &stack.name).await?;
+    let mut images = Vec::new();
+    for service in stack.services.iter().filter(|service| builds.iter().any(|build| build.image == service.image)) {
+        let Some(running) = before.spec(&service.name).filter(|spec| spec["Labels"][IMAGE] == service.image.as_str()) else {
+            continue;
+        };
+        let image = |spec: &Value| spec["TaskTemplate"]["ContainerSpec"]["Image"].clone();
+        let first =
+            history.iter().rev().find(|entry| entry.services.iter().any(|changed| image(&changed.spec) == image(running)));
+        let Some(deployed) = first.filter(|entry| entry.is_of_other_owner).and_then(|entry| parse(&entry.time)) else {
+            continue;
+        };
+        let named = sources::inspect(app, &service.image).await?.and_then(|(_, time)| time?.duration_since(UNIX_EPOCH).ok());
+        if named.is_none_or(|time| i128::try_from(time.as_nanos()).is_ok_and(|time| time < deployed)) {
+            images.push(service.image.clone());
+        }
+    }
+    Ok(images)
+}
+
 /// For `--no-build`: fails if no manager has an image that only a build can provide. A public registry may have a stranger's image of that name.
-pub(super) async fn check_built(app: &App, stack: &str, builds: &[ServiceBuild]) -> Result<(), Failure> {
+pub(super) async fn check_built(app: &App, stack: &str, builds: impl Iterator<Item = &ServiceBuild>) -> Result<(), Failure> {
     let has_derived_name = |build: &&ServiceBuild| build.image == format!("{}-{}:latest", stack.to_lowercase(), build.service);
-    for ServiceBuild { service, image, position, .. } in builds.iter().filter(has_derived_name) {
+    for ServiceBuild { service, image, position, .. } in builds.filter(has_derived_name).collect::<Vec<_>>() {
         if sources::image_id(app, image).await?.is_some() {
             continue;
         }

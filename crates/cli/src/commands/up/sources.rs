@@ -20,7 +20,7 @@ pub(super) async fn image_id(app: &App, image: &str) -> Result<Option<String>, F
 }
 
 /// Returns the ID of an image, and when it was created or last tagged.
-async fn inspect(app: &App, image: &str) -> Result<Option<(String, Option<SystemTime>)>, Failure> {
+pub(super) async fn inspect(app: &App, image: &str) -> Result<Option<(String, Option<SystemTime>)>, Failure> {
     match app.client().await?.call("GET", &format!("/images/{}/json", pull::path(image)), None).await {
         Ok(found) => {
             let tagged = [&found["Metadata"]["LastTagTime"], &found["Created"]];

@@ -110,6 +110,7 @@ fn deploys_and_returns(shop: &Project, id: &str) {
     assert_eq!(shop.sh("as ci service exec shop_web cat /version").ok(), "one");
     let history = shop.sh("skep stack history shop").ok();
     assert_eq!(history.matches(&format!("key {id} (ci)")).count(), 3, "{history}");
+    shop.sh("as ci build -q -t shop-web web && as ci image ls").ok();
     assert!(shop.sh("as ci why").ok().starts_with("No problems"));
     assert!(!shop.sh("skep stack key ls --format '{{.Comment}} {{.Used}}'").ok().contains("ci never"));
 }
@@ -117,11 +118,16 @@ fn deploys_and_returns(shop: &Project, id: &str) {
 fn previews(shop: &Project) {
     shop.sh("as pr up").fails("this key cannot use the stack shop");
     shop.sh("as pr up --preview demo").fails("previews of shop with names such as pr-42");
+    assert_eq!(shop.sh("as pr up --preview pr-1 --dry-run").code, 2);
     let preview = shop.sh("as pr up --preview pr-1");
     assert!(preview.code == 0 && preview.out.contains("pr-1.shop.test") && !preview.err.contains("key"), "{preview:?}");
     assert_eq!(shop.sh("as pr stack ls --format '{{.Name}}'").ok(), "shop-pr-1");
     shop.sh("as pr service exec shop_web true").fails("shop_web");
     shop.sh("as pr image inspect shop-web").fails("No such image");
+    shop.skep("up --preview pr-2 --with-external db").ok();
+    shop.sh("as pr service exec shop-pr-2_db true").fails("shop-pr-2_db");
+    shop.sh("as pr stack history shop-pr-2").fails("--with-external");
+    shop.sh("as ci down --yes --preview pr-2").ok();
     shop.sh("as pr down --yes --preview pr-1").ok();
     assert_eq!(shop.sh("skep stack ls --format '{{.Name}}'").ok(), "shop");
     wait("the end of its volume", || {
@@ -160,4 +166,13 @@ fn refusals(shop: &Project) {
     shop.write("compose.yaml", &SHOP.replace("sleep 9999", "sleep 8888"));
     shop.sh("as ci up db").ok();
     assert!(shop.sh("skep stack key ls").ok().contains("NET_ADMIN"));
+
+    // The administrator's name for the image stands for no build.
+    shop.skep("up --no-build --dry-run web").ok();
+    // It can take back its own removals.
+    shop.write("compose.override.yaml", "services: {}");
+    shop.sh("as ci up db && as ci stack rollback --wait shop && as ci service exec shop_db cat /run/secrets/other").ok();
+    shop.sh("skep stack key add --port 2222 shop ci.pub").ok();
+    shop.sh("skep stack key add shop pr.pub").fails("--previews shop");
+    assert!(shop.sh("skep stack key ls").ok().contains("shop.test, :2222, :8080"));
 }

@@ -168,11 +168,16 @@ fn calls_on_hosts_are_refused(key: &Owner, node: &str) {
         let mount = json!({"Type": "volume", "Source": volume, "Target": "/files", "VolumeOptions": {"Labels": labels}});
         let mut body =
             json!({"Image": "busybox:1.28", "Cmd": ["none"], "HostConfig": {"NetworkMode": "none", "Mounts": [mount]}});
-        more.into_iter().for_each(|(name, value)| body["HostConfig"][name] = value);
+        match more {
+            Some(("Image", image)) => body["Image"] = image,
+            Some((name, value)) => body["HostConfig"][name] = value,
+            None => {}
+        }
         key.call("POST", &format!("/containers/create?name=skep-fill-{volume}"), &body.to_string())
     };
     is_refused(fill("blog_hidden", None));
     is_refused(fill("shop_data", Some(("Binds", json!(["/:/host"])))));
+    is_refused(fill("shop_data", Some(("Image", json!("dir:/usr")))));
     assert!(fill("shop_data", None).starts_with("HTTP/1.1 201"));
     is_refused(key.call("POST", "/containers/skep-fill-shop_data/start", ""));
     for url in ["http://hidden.test/", "http://node:2377/"] {
