@@ -24,7 +24,7 @@ use crate::workspace::{Workspace, call, exit_code};
 /// Usage text of `cargo xtask mutants`.
 pub(crate) const USAGE: &str = "  mutants [--tests | --simulator | -p CRATE] [WORDS…]
                          enable the bugs of crates/*/mutants.json one at a time, and report whether the simulator or a test detects
-                         each. The option selects them by what must detect them, WORDS by their names
+                         each. The option selects them by what must detect them, WORDS by their names, with | between alternatives
 ";
 
 /// Stands for the crate in the `test` of a bug of the web page.
@@ -92,7 +92,9 @@ fn is_selected(mutant: &Value, words: &[&str]) -> bool {
         ["--tests", rest @ ..] => test_of(mutant).is_some() && is_selected(mutant, rest),
         ["--simulator", rest @ ..] => test_of(mutant).is_none() && is_selected(mutant, rest),
         ["-p", package, rest @ ..] => test_of(mutant).is_some_and(|(of, _)| of == *package) && is_selected(mutant, rest),
-        words => words.iter().all(|word| mutant["name"].as_str().is_some_and(|name| name.contains(word))),
+        words => {
+            words.iter().all(|word| mutant["name"].as_str().is_some_and(|name| word.split('|').any(|part| name.contains(part))))
+        }
     }
 }
 
