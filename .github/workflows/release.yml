@@ -1,4 +1,5 @@
-# Runs all checks for each tag, and publishes the checked packages for x86-64 and arm64 with their checksums.
+# Runs all checks for each tag, and publishes the checked packages for x86-64 and arm64 with their checksums. The client for macOS and
+# Windows is built and tested, but not published.
 name: release
 
 on:
@@ -29,8 +30,32 @@ jobs:
     needs: version
     uses: ./.github/workflows/long.yml
 
+  client:
+    needs: version
+    strategy:
+      fail-fast: false
+      matrix:
+        system: [macos-15, windows-2025]
+    runs-on: ${{ matrix.system }}
+    timeout-minutes: 60
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - uses: actions/checkout@v4.2.2
+      - if: runner.os == 'Windows'
+        run: |
+          choco install --yes --no-progress nasm
+          echo 'C:\Program Files\NASM' >> "$GITHUB_PATH"
+      - run: |
+          rustup toolchain install
+          cargo install --locked --path crates/skep
+          skep --version
+          cargo test --locked --package skep --test client
+          cargo test --locked --package skep-archive --lib local::
+
   publish:
-    needs: [ci, long]
+    needs: [ci, long, client]
     runs-on: ubuntu-24.04
     permissions:
       contents: write

@@ -26,6 +26,7 @@ fn is_for_tests() -> bool {
     let has = |name: &str, text: &str| std::env::var(name).is_ok_and(|value| value.contains(text));
     has("PROFILE", "debug")
         && std::env::var_os("CARGO_CFG_DEBUG_ASSERTIONS").is_some()
+        && has("CARGO_CFG_TARGET_OS", "linux")
         && has("CARGO_CFG_TARGET_ENV", "gnu")
         && !has("CARGO_CFG_TARGET_FEATURE", "crt-static")
 }

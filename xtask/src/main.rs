@@ -6,6 +6,7 @@ mod build;
 mod cache;
 mod chaos;
 mod check;
+mod client;
 mod clients;
 mod commands;
 mod cross;
@@ -44,6 +45,7 @@ fn usage() -> String {
         tables::USAGE,
         package::USAGE,
         cross::USAGE,
+        client::USAGE,
         fuzz::USAGE,
         sim::USAGE,
         mutants::USAGE,
@@ -75,6 +77,7 @@ fn main() -> ExitCode {
         ["bench", "swarm-host", options @ ..] => bench::run_swarm_host(options),
         ["bench", "volumes", options @ ..] => bench::run_volumes(options),
         ["previous"] => previous::run(),
+        ["client", options @ ..] => client::run(options),
         ["commands"] => commands::run(),
         ["cross", options @ ..] => cross::run(options),
         ["fuzz", words @ ..] => fuzz::run(words),

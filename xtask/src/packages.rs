@@ -94,6 +94,17 @@ const ARM64_NEEDS: &[Need] = &[
     Need { programs: &[], packages: &["libc6-dev-arm64-cross"], why: "the C library of arm64" },
 ];
 
+/// Tools for building the client for Windows, and for running it.
+const WINDOWS_NEEDS: &[Need] = &[
+    Need { programs: &["x86_64-w64-mingw32-gcc"], packages: &["gcc-mingw-w64-x86-64-win32"], why: "a C compiler for Windows" },
+    Need { programs: &["nasm"], packages: &["nasm"], why: "the assembly code of aws-lc for Windows" },
+    Need { programs: &[], packages: &["wine64"], why: "the libraries of Windows" },
+    Need { programs: &["wine", "wineserver"], packages: &["wine"], why: "running programs for Windows" },
+];
+
+/// Tools for building the client for macOS.
+const MACOS_NEEDS: &[Need] = &[Need { programs: &["pip3"], packages: &["python3-pip"], why: "downloading Zig" }];
+
 /// Tools for building for x86-64 on arm64.
 const AMD64_NEEDS: &[Need] = &[
     Need { programs: &["x86_64-linux-gnu-gcc"], packages: &["gcc-x86-64-linux-gnu"], why: "a C compiler for x86-64" },
@@ -187,6 +198,16 @@ pub(crate) fn for_cross_builds(architecture: Architecture) -> Result<(), String>
         Architecture::Arm64 => ARM64_NEEDS,
     };
     require(compiler.iter().chain(EMULATOR_NEEDS))
+}
+
+/// Installs missing tools for `cargo xtask client windows`.
+pub(crate) fn for_windows() -> Result<(), String> {
+    require(WINDOWS_NEEDS.iter())
+}
+
+/// Installs missing tools for `cargo xtask client macos`.
+pub(crate) fn for_macos() -> Result<(), String> {
+    require(MACOS_NEEDS.iter())
 }
 
 /// Installs missing tools. Without root or apt it fails, and names them.

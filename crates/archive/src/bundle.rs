@@ -3,11 +3,14 @@
 use std::io::{self, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
 
 use tar::{EntryType, Header};
 
+use crate::choice::Select;
 use crate::pack::Packer;
-use crate::walk::{Select, Sink, TreeEntry, walk};
+use crate::root::open_root;
+use crate::walk::{Sink, TreeEntry, walk};
 
 /// A tar archive under construction.
 pub struct Bundle<W: Write>(Packer<W>);
@@ -74,6 +77,14 @@ impl<W: Write> Bundle<W> {
         walk(&mut Part { packer: &mut self.0, prefix }, (), dir, select)
     }
 
+    /// Like [`Bundle::directory`], for a path.
+    ///
+    /// # Errors
+    /// A file cannot be read, or the writer fails.
+    pub fn directory_at(&mut self, dir: &Path, prefix: &str, select: Select<'_>) -> io::Result<()> {
+        self.directory(open_root(dir)?, prefix, select)
+    }
+
     /// Adds an empty directory with the permissions 755. Its name ends with a slash.
     ///
     /// # Errors
@@ -102,11 +113,9 @@ impl<W: Write> Bundle<W> {
 #[cfg(test)]
 mod tests {
     use std::fs;
-    use std::path::Path;
 
     use super::*;
-    use crate::root::open_root;
-    use crate::walk::Choice;
+    use crate::choice::Choice;
 
     #[test]
     fn bundle_has_only_the_chosen_files() {

@@ -15,9 +15,10 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 
+use crate::choice::Select;
 use crate::pack::is;
 use crate::root::{open_in, reopen};
-use crate::walk::{Select, Sink, TreeEntry, walk};
+use crate::walk::{Sink, TreeEntry, walk};
 
 /// Max number of symlinks on the way to a path, as in the kernel.
 const MAX_LINKS: usize = 40;

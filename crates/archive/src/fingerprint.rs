@@ -7,9 +7,10 @@ use std::os::unix::ffi::OsStrExt;
 use rustix::fs::{FileType, RawMode, Stat, fgetxattr, fstat, readlinkat};
 use sha2::{Digest, Sha256};
 
+use crate::choice::Select;
 use crate::pack::is;
 use crate::root::reopen;
-use crate::walk::{Select, Sink, TreeEntry, walk};
+use crate::walk::{Sink, TreeEntry, walk};
 
 /// Size of the buffer for file contents in bytes.
 const BUFFER: usize = 128 << 10;

@@ -11,7 +11,7 @@ use rustix::fs::{
 use rustix::io::Errno;
 use tar::{EntryType, Header};
 
-use crate::reader::ArchiveEntry;
+use crate::reader::{ArchiveEntry, number};
 use crate::unpack::Extract;
 
 /// Permissions without the set-user-ID and set-group-ID bits.
@@ -33,12 +33,6 @@ pub(crate) struct Metadata {
     /// Number of a device node.
     pub(crate) device: u64,
     xattrs: Vec<(OsString, Vec<u8>)>,
-}
-
-/// Returns the value of a numeric header field. A blank field means zero: some archivers leave fields blank that have
-/// no meaning for them.
-pub(crate) fn number<T: Default>(field: &[u8], value: io::Result<T>) -> io::Result<T> {
-    if field.iter().all(|b| matches!(b, 0 | b' ')) { Ok(T::default()) } else { value }
 }
 
 fn device(header: &Header) -> io::Result<u64> {

@@ -5,7 +5,6 @@ use std::io::{self, Read};
 
 use tar::{EntryType, GnuExtSparseHeader, GnuSparseHeader, Header};
 
-use crate::metadata::number;
 use crate::sparse::{MAX_PARTS, Sparse};
 
 /// Size of an archive's blocks.
@@ -103,6 +102,12 @@ pub struct ArchiveReader<R> {
     left: u64,
     /// Bytes that follow them up to the next block.
     padding: u64,
+}
+
+/// Returns the value of a numeric header field. A blank field means zero: some archivers leave fields blank that have
+/// no meaning for them.
+pub(crate) fn number<T: Default>(field: &[u8], value: io::Result<T>) -> io::Result<T> {
+    if field.iter().all(|b| matches!(b, 0 | b' ')) { Ok(T::default()) } else { value }
 }
 
 fn invalid(why: &str) -> io::Error {

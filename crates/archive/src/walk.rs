@@ -9,25 +9,12 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{FileType, Stat, fstat};
 use rustix::io::Errno;
 
+use crate::choice::{Choice, Select};
 use crate::pack::is;
 use crate::root::{names, open_entry, os};
 
 /// Max depth of directories: each open level costs two file descriptors, and a process may open at least 1024.
 pub(crate) const MAX_DEPTH: usize = 400;
-
-/// Treatment of an entry of a tree.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Choice {
-    /// Use the entry.
-    Take,
-    /// Leave out the entry and everything below it.
-    Skip,
-    /// Use the directory only if an entry below it is used.
-    Enter,
-}
-
-/// Decides about an entry by its path relative to the top of the tree, and by whether it is a directory.
-pub type Select<'a> = &'a dyn Fn(&Path, bool) -> Choice;
 
 /// An entry of a tree.
 pub(crate) struct TreeEntry<'a> {

@@ -1,6 +1,8 @@
 //! Round trips between file trees and archives, compared with GNU tar. Owners and devices need root; without it those
 //! parts are skipped.
 
+#![cfg(target_os = "linux")]
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};

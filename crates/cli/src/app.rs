@@ -15,6 +15,7 @@ use crate::grammar::read::{self, ParseError};
 use crate::grammar::{Arity, Body, Command, Matches, find, help, suggest, values};
 use crate::log;
 use crate::output::{note, print, warn};
+use crate::platform::{self, DOCKER_SOCKET, LOCAL_SCHEME};
 
 /// Newest API version that the commands support.
 const API_VERSION: &str = "1.50";
@@ -22,7 +23,6 @@ const API_VERSION: &str = "1.50";
 pub const DOCKER_VERSION: &str = "28.2.2";
 /// Socket of a local daemon.
 const SKEP_SOCKET: &str = "/run/skep/docker.sock";
-const DOCKER_SOCKET: &str = "/var/run/docker.sock";
 /// Commands that open many connections, and therefore log in only once over SSH.
 const ONE_LOGIN: [&str; 3] = ["up", "image send", "service forward"];
 
@@ -141,6 +141,8 @@ pub struct App {
     pub config: ClientConfig,
     /// Name of the current context.
     pub context: String,
+    /// True if no flag, variable or context has selected the daemon.
+    pub has_default_daemon: bool,
     /// All commands of the program.
     pub(crate) commands: &'static [Command],
     unversioned: Client,
@@ -157,6 +159,7 @@ impl App {
             program: program.to_owned(),
             config,
             context: "default".to_owned(),
+            has_default_daemon: false,
             commands: TREE,
             unversioned,
             client: OnceCell::new(),
@@ -231,8 +234,10 @@ fn common_version(daemon: &str) -> &str {
 /// Returns the endpoint of the local daemon: Skep's socket, or Docker's if only that one exists. If neither exists, the
 /// error names the socket that belongs to the program.
 fn local_endpoint(program: &str, tls: Option<ClientTls>) -> Result<DaemonAddress, Failure> {
-    let socket = local_socket(program, |socket| Path::new(socket).exists());
-    DaemonAddress::parse(&format!("unix://{socket}"), tls).map_err(Failure::new)
+    // Other systems can only have the engine of Docker Desktop or a similar program.
+    let socket =
+        if cfg!(target_os = "linux") { local_socket(program, |socket| Path::new(socket).exists()) } else { DOCKER_SOCKET };
+    DaemonAddress::parse(&format!("{LOCAL_SCHEME}://{socket}"), tls).map_err(Failure::new)
 }
 
 fn local_socket(program: &str, exists: impl Fn(&str) -> bool) -> &'static str {
@@ -457,6 +462,10 @@ fn run(program: &str, tree: &'static [Command], words: &[String]) -> Result<u8, 
                 Ok(_) => print_hint(program, tree, &words[..length]),
             };
         }
+        Body::External if !cfg!(target_os = "linux") => {
+            let next = "run it on a server, or set up servers from this computer with `skep host add`";
+            return Err(Failure::new(format!("{program}: '{path}' needs Linux, and this program is only the client: {next}")));
+        }
         Body::External => {
             return Err(Failure::new(format!("{program}: '{path}' does not accept global flags before the command")));
         }
@@ -481,6 +490,8 @@ fn run(program: &str, tree: &'static [Command], words: &[String]) -> Result<u8, 
         _ => None,
     };
     let mut app = App::new(program, config, endpoint);
+    let has_host = globals.given("host") || std::env::var_os("DOCKER_HOST").is_some_and(|host| !host.is_empty());
+    app.has_default_daemon = context == context::DEFAULT && !has_host;
     app.context = context;
     app.commands = tree;
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -504,6 +515,7 @@ fn run(program: &str, tree: &'static [Command], words: &[String]) -> Result<u8, 
 pub fn main(program: &str, tree: &'static [Command], build: BuildOrigin, words: &[String]) -> ExitCode {
     // Fails only if it is already set.
     let _ = BUILD.set(build);
+    platform::enable_escape_sequences();
     let code = run(program, tree, words).unwrap_or_else(|failure| {
         if !failure.message.is_empty() {
             warn(&failure.message);

@@ -5,11 +5,12 @@ pub mod auth;
 pub mod context;
 
 use std::io::Write;
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 use serde_json::{Map, Value};
+
+use crate::platform;
 
 /// Maximum size of a configuration file; typical files have a few hundred entries at most.
 const MAX_FILE: u64 = 16 << 20;
@@ -27,7 +28,7 @@ pub struct ClientConfig {
 #[must_use]
 pub fn default_dir() -> PathBuf {
     let given = std::env::var_os("DOCKER_CONFIG").filter(|d| !d.is_empty()).map(PathBuf::from);
-    given.unwrap_or_else(|| Path::new(&std::env::var_os("HOME").unwrap_or_else(|| "/".into())).join(".docker"))
+    given.unwrap_or_else(|| platform::home().unwrap_or_else(|| "/".into()).join(".docker"))
 }
 
 /// Reads a JSON file; returns null if it does not exist.
@@ -61,11 +62,10 @@ pub fn replace(path: &Path, bytes: &[u8]) -> Result<(), String> {
     let fail = |e: std::io::Error| format!("write {}: {e}", path.display());
     let dir = path.parent().unwrap_or(Path::new("."));
     std::fs::create_dir_all(dir).map_err(fail)?;
-    let mode = std::fs::metadata(&path).map_or(0o600, |m| m.permissions().mode() & 0o777);
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let temporary = dir.join(format!(".{name}.{}", std::process::id()));
     let write = || {
-        let mut file = std::fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary)?;
+        let mut file = platform::replacement_for(&path).open(&temporary)?;
         file.write_all(bytes)?;
         file.sync_all()?;
         std::fs::rename(&temporary, &path)
@@ -148,6 +148,8 @@ impl ClientConfig {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
     use super::*;
 
     #[test]

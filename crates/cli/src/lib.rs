@@ -18,12 +18,14 @@ pub mod grammar;
 pub mod log;
 pub mod options;
 pub mod output;
+pub mod platform;
 pub mod progress;
 pub mod response;
 pub mod template;
 pub mod terminal;
 #[cfg(test)]
 mod testing;
+#[cfg(target_os = "linux")]
 pub mod whoami;
 
 pub use advice::NEXT_STEPS;

@@ -1,11 +1,9 @@
 //! The user's terminal: size, raw input, prompts and hidden input. Changed terminal modes are restored on drop.
 
 use std::io::{BufRead, Write};
-use std::os::fd::AsFd;
-
-use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 
 use crate::app::Failure;
+use crate::platform::{self, InputMode, SavedInputMode, Terminal};
 
 /// Maximum length of an answer to a prompt; keys have about 60 characters.
 const MAX_ANSWER: u64 = 4096;
@@ -18,15 +16,14 @@ pub fn size() -> Option<(u16, u16)> {
 
 /// Rows and columns of a terminal.
 #[must_use]
-pub fn size_of(terminal: impl AsFd) -> Option<(u16, u16)> {
-    let size = tcgetwinsize(terminal).ok()?;
-    (size.ws_row > 0 && size.ws_col > 0).then_some((size.ws_row, size.ws_col))
+pub fn size_of(terminal: impl Terminal) -> Option<(u16, u16)> {
+    platform::terminal_size(terminal).filter(|(rows, columns)| *rows > 0 && *columns > 0)
 }
 
 /// Changed modes of standard input; restores the previous modes on drop.
 #[derive(Debug)]
 pub struct ModeGuard {
-    before: Termios,
+    _before: SavedInputMode,
 }
 
 impl ModeGuard {
@@ -35,27 +32,7 @@ impl ModeGuard {
     /// # Errors
     /// Fails if standard input is not a terminal.
     pub fn raw() -> std::io::Result<Self> {
-        let before = tcgetattr(std::io::stdin())?;
-        let mut raw = before.clone();
-        raw.make_raw();
-        tcsetattr(std::io::stdin(), OptionalActions::Now, &raw)?;
-        Ok(Self { before })
-    }
-
-    /// Turns off the echo of typed characters.
-    fn hidden() -> std::io::Result<Self> {
-        let before = tcgetattr(std::io::stdin())?;
-        let mut hidden = before.clone();
-        hidden.local_modes.remove(LocalModes::ECHO);
-        tcsetattr(std::io::stdin(), OptionalActions::Now, &hidden)?;
-        Ok(Self { before })
-    }
-}
-
-impl Drop for ModeGuard {
-    fn drop(&mut self) {
-        // If the terminal is gone, there is nothing to restore.
-        let _ = tcsetattr(std::io::stdin(), OptionalActions::Now, &self.before);
+        Ok(Self { _before: platform::set_input_mode(InputMode::Raw)? })
     }
 }
 
@@ -78,7 +55,7 @@ pub fn prompt(question: &str) -> Result<String, String> {
 /// Fails if the terminal cannot be read or written.
 pub fn prompt_hidden(question: &str) -> Result<String, String> {
     let fail = |e: std::io::Error| format!("ask on the terminal: {e}");
-    let hidden = ModeGuard::hidden().map_err(fail)?;
+    let hidden = platform::set_input_mode(InputMode::Hidden).map_err(fail)?;
     let typed = prompt(question);
     drop(hidden);
     crate::output::say(format_args!(""));

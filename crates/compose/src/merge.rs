@@ -159,7 +159,8 @@ fn append(below: &mut Vec<YamlNode>, above: Vec<YamlNode>, identity: Option<Item
 /// Returns the path of a secret or config in its container.
 pub(crate) fn file_target(kind: &str, reference: &YamlNode) -> Option<String> {
     let target = reference.get("target").or_else(|| reference.get("source"))?.str()?;
-    Some(std::path::Path::new(if kind == "secrets" { "/run/secrets" } else { "/" }).join(target).display().to_string())
+    let directory = if kind == "secrets" { "/run/secrets" } else { "" };
+    Some(if target.starts_with('/') { target.to_owned() } else { format!("{directory}/{target}") })
 }
 
 /// Keeps the last of several mounts with the same target in one service.

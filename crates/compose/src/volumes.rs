@@ -1,6 +1,6 @@
 //! Mounts: converts the short form to the long form, and paths of the caller's machine to absolute paths.
 
-use std::path::{Component, Path, PathBuf};
+use std::path::{Component, Path, PathBuf, is_separator};
 
 use crate::node::{Value, YamlNode, mapping};
 use crate::report::{ComposeWarning, ProblemReport, SourcePosition, WarningKind};
@@ -19,9 +19,13 @@ pub(crate) struct Paths<'a> {
 impl Paths<'_> {
     /// Returns an absolute path without `.` and `..`.
     pub(crate) fn absolute(&self, text: &str) -> PathBuf {
+        // It may be a path of a node, so it must get neither a drive nor backslashes.
+        if cfg!(windows) && text.starts_with('/') {
+            return skep_types::path::clean(text).into();
+        }
         let joined = match (text.strip_prefix('~'), self.home) {
-            (Some(rest), Some(home)) if rest.is_empty() || rest.starts_with('/') => {
-                Path::new(home).join(rest.trim_start_matches('/'))
+            (Some(rest), Some(home)) if rest.is_empty() || rest.starts_with(is_separator) => {
+                Path::new(home).join(rest.trim_start_matches(is_separator))
             }
             _ => self.base.join(text),
         };
@@ -66,7 +70,18 @@ pub(crate) fn expand(list: &[YamlNode], path: &str, paths: Paths<'_>, report: &m
 }
 
 fn is_path(source: &str) -> bool {
-    source.starts_with(['.', '/', '~'])
+    source.starts_with(['.', '~']) || source.starts_with(is_separator) || Path::new(source).is_absolute()
+}
+
+/// Splits the short form at its colons. On Windows, the colon of a drive belongs to the source: `C:/a:/b` has a drive, but `c:/a:ro` has a
+/// volume named `c`.
+fn sections(text: &str) -> Vec<&str> {
+    let has_drive = |rest: &str| rest.starts_with('\\') || rest.contains(":/");
+    let mut parts: Vec<&str> = text.splitn(5, ':').collect();
+    if cfg!(windows) && parts[0].len() == 1 && Path::new(text).is_absolute() && text.get(2..).is_some_and(has_drive) {
+        parts[0] = &text[..2 + parts.remove(1).len()];
+    }
+    parts
 }
 
 fn bind_source(at: &SourcePosition, source: &str, paths: Paths<'_>) -> YamlNode {
@@ -81,7 +96,7 @@ fn short(
     paths: Paths<'_>,
     report: &mut ProblemReport,
 ) -> Result<YamlNode, String> {
-    let parts: Vec<&str> = text.splitn(5, ':').collect();
+    let parts = sections(text);
     if parts.iter().any(|p| p.trim().is_empty()) {
         return Err(format!("invalid spec: {text}: empty section between colons"));
     }

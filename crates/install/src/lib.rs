@@ -4,9 +4,18 @@
 #![deny(clippy::print_stdout, reason = "it panics when the reader closes the pipe (`| head`)")]
 
 mod host;
+#[cfg(target_os = "linux")]
 mod install;
 
 use skep_cli::grammar::Command;
 
 /// The commands of this crate.
+#[cfg(target_os = "linux")]
 pub const COMMANDS: &[Command] = &[host::GROUP, install::INSTALL, install::UNINSTALL];
+/// The commands of this crate. The program explains that the external ones need Linux.
+#[cfg(not(target_os = "linux"))]
+pub const COMMANDS: &[Command] = &[
+    host::GROUP,
+    Command::external("install", "Install this program as a service of this host"),
+    Command::external("uninstall", "Remove Skep from this host, with its containers, networks and data"),
+];

@@ -4,8 +4,14 @@ use std::sync::LazyLock;
 
 use skep_cli::grammar::Command;
 
+#[cfg(target_os = "linux")]
+const IMPORT: Command = skep_migrate::DOCKER;
+#[cfg(not(target_os = "linux"))]
+const IMPORT: Command =
+    Command::external("import docker", "Migrate images, volumes, networks, containers and services from Docker");
+
 pub(crate) static TREE: LazyLock<Vec<Command>> =
-    LazyLock::new(|| [skep_cli::commands::TREE, skep_install::COMMANDS, &[skep_migrate::DOCKER]].concat());
+    LazyLock::new(|| [skep_cli::commands::TREE, skep_install::COMMANDS, &[IMPORT]].concat());
 
 #[cfg(test)]
 mod tests {

@@ -106,6 +106,11 @@ pub(crate) const JOBS: &[Job] = &[
         commands: &["cargo xtask cross aarch64 && cargo xtask vm --arch arm64"],
     },
     Job {
+        name: "client",
+        purpose: "the client for macOS and Windows, the latter under Wine",
+        commands: &["cargo xtask client macos", "cargo xtask client windows"],
+    },
+    Job {
         name: "libraries",
         purpose: "licences and advisories of the libraries; needs the Internet",
         commands: &[

@@ -7,8 +7,8 @@ use rustix::fs::{CWD, makedev};
 
 use super::*;
 use crate::Fingerprint;
+use crate::choice::Choice;
 use crate::root::open_root;
-use crate::walk::Choice;
 
 /// Two directories that are removed at the end of the test.
 struct Trees(PathBuf);

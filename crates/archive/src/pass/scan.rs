@@ -12,9 +12,10 @@ use rustix::io::Errno;
 
 use super::frame::MAX_VALUE;
 use super::list::{BlockHash, Entry, FileList, Kind, MAX_FILES};
+use crate::choice::Choice;
 use crate::directory::path_of;
 use crate::root::{open_plain, os};
-use crate::walk::{Choice, Sink, TreeEntry, walk};
+use crate::walk::{Sink, TreeEntry, walk};
 
 /// Extended attributes that are copied. Others, such as SELinux labels, belong to the host.
 const COPIED: [&[u8]; 4] = [b"user.", b"trusted.", b"security.capability", b"system.posix_acl_"];

@@ -1,8 +1,6 @@
 //! Streamed request bodies, for archives that may not fit into memory.
 
-use std::fs::File;
 use std::io::{self, PipeWriter};
-use std::os::fd::OwnedFd;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -79,6 +77,6 @@ pub(crate) struct Written {
 pub(crate) fn written(write: impl FnOnce(PipeWriter) -> io::Result<()> + Send + 'static) -> io::Result<Written> {
     let (reader, writer) = io::pipe()?;
     let work = tokio::task::spawn_blocking(move || write(writer));
-    let (reader, bytes) = Counted::new(tokio::fs::File::from_std(File::from(OwnedFd::from(reader))));
+    let (reader, bytes) = Counted::new(tokio::fs::File::from_std(crate::platform::pipe_as_file(reader)));
     Ok(Written { reader, bytes, work })
 }

@@ -6,10 +6,11 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::TcpStream;
 
 use super::ClientTls;
 use super::ssh::SshAddress;
+use crate::platform::{self, DOCKER_SOCKET, LOCAL_SCHEME};
 
 /// Timeout for TCP connections; a host that is switched off does not respond at all.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -24,7 +25,7 @@ pub type ConnectFuture<'a> = Pin<Box<dyn Future<Output = std::io::Result<Box<dyn
 /// Address of a daemon.
 #[derive(Debug)]
 pub enum DaemonAddress {
-    /// Local Unix socket.
+    /// Local Unix socket, or a named pipe on Windows (`npipe://`).
     Unix(PathBuf),
     /// `HOST:PORT`, with optional TLS.
     Tcp(String, Option<ClientTls>),
@@ -49,7 +50,7 @@ pub enum DaemonAddress {
 impl fmt::Display for DaemonAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Unix(path) => write!(f, "unix://{}", path.display()),
+            Self::Unix(path) => write!(f, "{LOCAL_SCHEME}://{}", path.display()),
             Self::Tcp(address, _) => write!(f, "tcp://{address}"),
             Self::Task { manager, task } => write!(f, "task {task} through {}", manager.host()),
             Self::Network { manager, node } => write!(f, "node {node} through {}", manager.host()),
@@ -68,13 +69,13 @@ impl DaemonAddress {
         let (scheme, rest) = match host.split_once("://") {
             Some(parts) => parts,
             // Like Docker's client: `HOST` and `HOST:PORT` mean TCP, a path means a Unix socket.
-            None if host.starts_with('/') => ("unix", host),
+            None if host.starts_with('/') => (LOCAL_SCHEME, host),
             None if host.is_empty() => return Err(bad()),
             None => ("tcp", host),
         };
         match scheme {
-            "unix" => {
-                let path = if rest.is_empty() { "/var/run/docker.sock" } else { rest };
+            LOCAL_SCHEME => {
+                let path = if rest.is_empty() { DOCKER_SOCKET } else { rest };
                 Ok(Self::Unix(PathBuf::from(path)))
             }
             "tcp" | "http" | "https" => {
@@ -88,7 +89,7 @@ impl DaemonAddress {
                 Ok(Self::Tcp(address, tls))
             }
             "ssh" => SshAddress::parse(rest).map(Self::Ssh),
-            other => Err(format!("{}: unknown scheme {other:?}, expected unix, tcp or ssh", bad())),
+            other => Err(format!("{}: unknown scheme {other:?}, expected {LOCAL_SCHEME}, tcp or ssh", bad())),
         }
     }
 
@@ -102,7 +103,7 @@ impl DaemonAddress {
 
     async fn open(&self) -> std::io::Result<Box<dyn Io>> {
         match self {
-            Self::Unix(path) => Ok(Box::new(UnixStream::connect(path).await?)),
+            Self::Unix(path) => platform::connect_local(path).await,
             Self::Tcp(address, tls) => {
                 let timed_out = |_| std::io::Error::new(std::io::ErrorKind::TimedOut, "connection timed out after 30 s");
                 let stream = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await.map_err(timed_out)??;

@@ -4,6 +4,8 @@ use std::path::Path;
 
 use skep_types::reason::Reason;
 
+use crate::platform::{self, LOCAL_SCHEME};
+
 /// Program whose error texts are used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum ErrorStyle {
@@ -105,7 +107,7 @@ impl ClientError {
 const PLAYGROUND: &str = "/run/skep-playground/";
 
 fn unreachable(program: ErrorStyle, socket: &str, cause: &str, denied: bool) -> String {
-    let path = socket.strip_prefix("unix://");
+    let path = socket.strip_prefix(LOCAL_SCHEME).and_then(|rest| rest.strip_prefix("://"));
     if denied {
         let text = format!("permission denied while trying to connect to the Docker daemon socket at {socket}: {cause}");
         return match (program, path.and_then(|path| group_of(Path::new(path)))) {
@@ -126,6 +128,10 @@ fn unreachable(program: ErrorStyle, socket: &str, cause: &str, denied: bool) -> 
                         "Start this host with `skep playground start {host}`, or the whole playground with `skep playground up`"
                     )
                 }
+                None if !cfg!(target_os = "linux") => {
+                    "Daemons run on Linux: select one with `skep context use`, or set up servers with `skep host add`"
+                        .to_owned()
+                }
                 None if Path::new("/run/systemd/system").is_dir() => {
                     "Start it with `sudo systemctl start skep`, or run `skep daemon` as root".to_owned()
                 }
@@ -145,7 +151,7 @@ fn unreachable(program: ErrorStyle, socket: &str, cause: &str, denied: bool) -> 
 
 /// Returns the name of a file's group, or `None` for the group of root.
 fn group_of(path: &Path) -> Option<String> {
-    let group = std::os::unix::fs::MetadataExt::gid(&std::fs::metadata(path).ok()?).to_string();
+    let group = platform::group(&std::fs::metadata(path).ok()?)?.to_string();
     if group == "0" {
         return None;
     }

@@ -3,13 +3,11 @@
 //! The first `ssh` process logs in as usual, so it can ask for a password or a passphrase, and leaves its connection to the later ones
 //! (`ControlMaster=auto`). It runs no other remote command than they do, so keys that are limited to `system dial-stdio` work.
 
-use std::os::unix::fs::DirBuilderExt;
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use super::SshAddress;
-use crate::log;
+use crate::{log, platform};
 
 /// Max length of a directory for sockets. Their paths have at most 107 characters, of which `ssh` needs 17, and their names up to 10.
 const MAX_DIRECTORY: usize = 80;
@@ -28,7 +26,7 @@ impl SharedLogin {
     pub(crate) fn start(address: &mut SshAddress) -> Option<Self> {
         let directory = socket_directory("login");
         let control = directory.join("control");
-        if has_own_connection(address) {
+        if !platform::SHARES_SSH_CONNECTIONS || has_own_connection(address) {
             return None;
         }
         match watch(&directory) {
@@ -65,11 +63,11 @@ fn has_own_connection(address: &SshAddress) -> bool {
 
 /// Creates a directory that only this user can read, and starts the process that removes it.
 fn watch(directory: &Path) -> std::io::Result<Child> {
-    std::fs::DirBuilder::new().mode(0o700).create(directory)?;
+    platform::create_private_directory(directory)?;
     let mut watcher = Command::new("sh");
     watcher.args(["-c", WATCHER, "sh"]).arg(directory).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
-    // Ctrl-C in the terminal must not reach it.
-    watcher.process_group(0).spawn().inspect_err(|_| drop(std::fs::remove_dir(directory)))
+    platform::ignore_interrupts(&mut watcher);
+    watcher.spawn().inspect_err(|_| drop(std::fs::remove_dir(directory)))
 }
 
 impl Drop for SharedLogin {

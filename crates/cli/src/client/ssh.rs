@@ -10,6 +10,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
 use super::connect::Io;
+use crate::platform;
 
 /// Address of a remote daemon: `[USER@]HOST[:PORT][/PATH]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -163,9 +164,15 @@ impl SshAddress {
             command.args(["-o", "ServerAliveInterval=15", "-o", "ServerAliveCountMax=4"]);
         }
         if let Some(shared) = &self.shared {
-            command.args(["-o", "ControlMaster=no", "-o", "BatchMode=yes", "-S"]).arg(&shared.control);
+            command.args(["-o", "ControlMaster=no", "-o", "BatchMode=yes"]);
+            if platform::SHARES_SSH_CONNECTIONS {
+                command.arg("-S").arg(&shared.control);
+            } else {
+                // Each process has its own connection, and a lost network must not block it forever.
+                command.args(["-o", "ServerAliveInterval=10", "-o", "ServerAliveCountMax=3"]);
+            }
             // Ctrl-C in the terminal must not interrupt a step on the host.
-            command.process_group(0);
+            platform::ignore_interrupts(command.as_std_mut());
         }
         command
     }

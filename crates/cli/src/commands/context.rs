@@ -12,10 +12,11 @@ use serde_json::{Value, json};
 use super::{FORMAT, INSPECT_FORMAT, inspect};
 use crate::app::{App, Failure};
 use crate::config::context::{self, DEFAULT};
-use crate::config::{change, pretty};
+use crate::config::pretty;
 use crate::grammar::{Arity, Command, Matches};
 use crate::output::list::List;
 use crate::output::{natural, print, warn};
+use crate::platform;
 
 /// Maximum size of an exported context: three files of TLS material and some text.
 const MAX_EXPORT: u64 = 64 << 20;
@@ -74,19 +75,6 @@ pub(super) const GROUP: Command = Command::group(
         Command::new("use", "CONTEXT", "Set the current context", Arity::Exactly(1), &[], |a, m| Box::pin(use_context(a, m))),
     ],
 );
-
-/// Validates a context name by the rules of Docker's client.
-fn check_name(name: &str) -> Result<(), Failure> {
-    let good = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '+' | '-');
-    if name == DEFAULT {
-        return Err(Failure::new("\"default\" is a reserved context name"));
-    }
-    if name.len() < 2 || !name.starts_with(|c: char| c.is_ascii_alphanumeric()) || !name.chars().all(good) {
-        let pattern = "\"^[a-zA-Z0-9][a-zA-Z0-9_.+-]+$\"";
-        return Err(Failure::new(format!("context name {name:?} is invalid, names are validated against regexp {pattern}")));
-    }
-    Ok(())
-}
 
 /// Reads the metadata of a context. `docker` reports a missing one with Docker's text.
 fn metadata(app: &App, name: &str) -> Result<Value, Failure> {
@@ -150,7 +138,7 @@ fn set_endpoint(app: &App, (meta, tls): &mut StoredContext, text: &str) -> Resul
 
 async fn create(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let name = matches.arg(0);
-    check_name(name)?;
+    context::check_name(name)?;
     if context::meta(&app.config, name).is_ok() {
         return Err(Failure::new(format!("context {name:?} already exists")));
     }
@@ -184,7 +172,7 @@ fn apply_flags(app: &App, matches: &Matches, context: &mut StoredContext) -> Res
 
 async fn update(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let name = matches.arg(0);
-    check_name(name)?;
+    context::check_name(name)?;
     let mut context = load(app, name)?;
     apply_flags(app, matches, &mut context)?;
     context::write(&app.config, &context.0, &context.1)?;
@@ -272,7 +260,7 @@ async fn rm(app: &App, matches: &Matches) -> Result<u8, Failure> {
                 return Err(Failure::new(format!("context {name:?} is in use, set -f flag to force remove")));
             }
             if used {
-                set_current(app, DEFAULT)?;
+                context::select(&app.config, DEFAULT)?;
             }
             Ok(context::remove(&app.config, name)?)
         };
@@ -289,23 +277,12 @@ async fn show(app: &App, _: &Matches) -> Result<u8, Failure> {
     Ok(0)
 }
 
-fn set_current(app: &App, name: &str) -> Result<(), Failure> {
-    change(&app.config.dir, |all| {
-        if name == DEFAULT {
-            all.remove("currentContext");
-        } else {
-            all.insert("currentContext".to_owned(), name.into());
-        }
-    })?;
-    Ok(())
-}
-
 async fn use_context(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let name = matches.arg(0);
     if name != DEFAULT {
         let _ = metadata(app, name)?;
     }
-    set_current(app, name)?;
+    context::select(&app.config, name)?;
     print(&format!("{name}\n"))?;
     warn(&format!("Current context is now {name:?}"));
     if name != DEFAULT && std::env::var_os("DOCKER_HOST").is_some_and(|h| !h.is_empty()) {
@@ -372,9 +349,7 @@ async fn export(app: &App, matches: &Matches) -> Result<u8, Failure> {
         return Ok(0);
     }
     // The archive contains private keys: only the owner may read it. Existing files are not overwritten.
-    let mut options = std::fs::OpenOptions::new();
-    std::os::unix::fs::OpenOptionsExt::mode(options.write(true).create_new(true), 0o600);
-    let written = options.open(&file).and_then(|mut out| out.write_all(&bytes));
+    let written = platform::private_file().open(&file).and_then(|mut out| out.write_all(&bytes));
     written.map_err(|e| Failure::new(format!("write {file}: {e}")))?;
     warn(&format!("Written file {file:?}"));
     Ok(0)
@@ -382,7 +357,7 @@ async fn export(app: &App, matches: &Matches) -> Result<u8, Failure> {
 
 async fn import(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let (name, file) = (matches.arg(0), matches.arg(1));
-    check_name(name)?;
+    context::check_name(name)?;
     if context::meta(&app.config, name).is_ok() {
         return Err(Failure::new(format!("context {name:?} already exists")));
     }

@@ -1,6 +1,10 @@
 //! `ui`: serves the web page on this computer and forwards its requests to the daemon.
 
+#[cfg(target_os = "linux")]
 mod browser;
+#[cfg(not(target_os = "linux"))]
+mod desktop;
+#[cfg(target_os = "linux")]
 mod owner;
 mod team;
 
@@ -11,6 +15,8 @@ use async_trait::async_trait;
 use skep_ui::{Backend, BrowserSession, Hosts, LocalSessions, ProxyStream, Site};
 use tokio::net::TcpListener;
 
+#[cfg(not(target_os = "linux"))]
+use self::desktop as browser;
 use crate::app::{App, Failure};
 use crate::client::{Client, ClientError};
 use crate::grammar::{Arity, Command, Matches};
@@ -102,8 +108,14 @@ async fn serve(app: &App, matches: &Matches) -> Result<u8, Failure> {
     if !opened && std::env::var_os("SSH_CONNECTION").is_some() {
         note(&format!("From your own computer, first run: ssh -L {port}:127.0.0.1:{port} HOST\n"));
     }
-    let users = owner::allowed();
-    let handshake = move |stream| owner::check(stream, users);
+    #[cfg(target_os = "linux")]
+    let handshake = {
+        let users = owner::allowed();
+        move |stream| owner::check(stream, users)
+    };
+    // Only Linux shows the owner of a connection. Other users still need the key of the link.
+    #[cfg(not(target_os = "linux"))]
+    let handshake = |stream| std::future::ready(Some(stream));
     tokio::select! {
         () = skep_ui::serve(listener, site, handshake) => Ok(0),
         _ = tokio::signal::ctrl_c() => Ok(0),

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use super::{ClientConfig, pretty, read_json, replace};
+use super::{ClientConfig, change, pretty, read_json, replace};
 
 /// The context that always exists: the daemon from the environment variables, or the local one.
 pub const DEFAULT: &str = "default";
@@ -135,6 +135,36 @@ pub fn remove(config: &ClientConfig, name: &str) -> Result<(), String> {
         std::fs::remove_dir_all(&dir).map_err(|e| format!("remove {}: {e}", dir.display()))?;
     }
     Ok(())
+}
+
+/// Checks the name of a new context.
+///
+/// # Errors
+/// Fails if Docker would reject it.
+pub fn check_name(name: &str) -> Result<(), String> {
+    let good = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '+' | '-');
+    if name == DEFAULT {
+        return Err("\"default\" is a reserved context name".to_owned());
+    }
+    if name.len() < 2 || !name.starts_with(|c: char| c.is_ascii_alphanumeric()) || !name.chars().all(good) {
+        let pattern = "\"^[a-zA-Z0-9][a-zA-Z0-9_.+-]+$\"";
+        return Err(format!("context name {name:?} is invalid, names are validated against regexp {pattern}"));
+    }
+    Ok(())
+}
+
+/// Makes a context the current one.
+///
+/// # Errors
+/// Fails if the configuration cannot be written.
+pub fn select(config: &ClientConfig, name: &str) -> Result<(), String> {
+    change(&config.dir, |all| {
+        if name == DEFAULT {
+            all.remove("currentContext");
+        } else {
+            all.insert("currentContext".to_owned(), name.into());
+        }
+    })
 }
 
 /// Returns the metadata of a new context.

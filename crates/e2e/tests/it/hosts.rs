@@ -12,7 +12,7 @@ use servers::Testbed;
 use skep_e2e::{testbed, that, wait};
 
 /// Runs a command that must succeed.
-fn ok(bed: &mut Testbed, host: &str, command: &str) -> String {
+pub(crate) fn ok(bed: &mut Testbed, host: &str, command: &str) -> String {
     let begin = Instant::now();
     let (code, output) = bed.run(host, command);
     println!("{:6.1} s  {host}$ {command}", begin.elapsed().as_secs_f64());
@@ -21,7 +21,7 @@ fn ok(bed: &mut Testbed, host: &str, command: &str) -> String {
 }
 
 /// Runs a command that must fail with all these words.
-fn fails(bed: &mut Testbed, host: &str, command: &str, words: &[&str]) -> String {
+pub(crate) fn fails(bed: &mut Testbed, host: &str, command: &str, words: &[&str]) -> String {
     let begin = Instant::now();
     let (code, output) = bed.run(host, command);
     println!("{:6.1} s  {host}$ {command}", begin.elapsed().as_secs_f64());

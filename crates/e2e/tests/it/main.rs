@@ -26,3 +26,4 @@ mod released;
 mod run_options;
 mod swarm;
 mod unattended;
+mod windows;

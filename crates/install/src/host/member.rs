@@ -40,7 +40,7 @@ impl<'a> Members<'a> {
         let client = app.client().await?;
         let nodes = client.call("GET", "/nodes", None).await?.as_array().cloned().unwrap_or_default();
         let info = client.call("GET", "/info", None).await?;
-        let is_local = app.unversioned().host().starts_with("unix://");
+        let is_local = cfg!(target_os = "linux") && app.unversioned().host().starts_with("unix://");
         let local = is_local.then(|| text(&info["Swarm"]["NodeID"]).to_owned());
         Ok(Self { app, client, nodes, local, logins: Logins::load(app), sockets: SocketDir::create()? })
     }
@@ -52,6 +52,7 @@ impl<'a> Members<'a> {
 
     /// Connects to the host of a node as root.
     pub(super) async fn connect(&self, node: &Value) -> Result<SshSession, String> {
+        #[cfg(target_os = "linux")]
         if self.is_local(node) {
             return Ok(SshSession::local());
         }

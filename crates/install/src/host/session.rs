@@ -1,14 +1,14 @@
-//! Connections to hosts: one `ssh` process for each host, whose connection all later commands share.
+//! Connections to hosts: one `ssh` process for each host, whose connection all later commands share. On Windows, each command
+//! logs in again.
 
 use std::path::PathBuf;
 use std::process::Stdio;
 
 use bytes::Bytes;
 use skep_cli::client::{Client, DaemonAddress, ErrorStyle, SshAddress, socket_directory};
+use skep_cli::platform::{SHARES_SSH_CONNECTIONS, create_private_directory, ignore_interrupts};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, Command};
-
-use crate::install;
 
 /// Maximum size of a command's output; reports have a few kilobytes.
 const MAX_OUTPUT: u64 = 1 << 20;
@@ -25,10 +25,10 @@ pub(super) struct SocketDir(PathBuf);
 impl SocketDir {
     /// Creates the directory.
     pub(super) fn create() -> Result<Self, String> {
-        use std::os::unix::fs::DirBuilderExt;
         let path = socket_directory("ssh");
-        let created = std::fs::DirBuilder::new().mode(0o700).create(&path);
-        created.map_err(|e| format!("create {}: {e}", path.display()))?;
+        if SHARES_SSH_CONNECTIONS {
+            create_private_directory(&path).map_err(|e| format!("create {}: {e}", path.display()))?;
+        }
         Ok(Self(path))
     }
 
@@ -49,6 +49,7 @@ impl Drop for SocketDir {
 #[derive(Debug)]
 enum Shell {
     /// This host.
+    #[cfg(target_os = "linux")]
     Local,
     /// A host that is reached through the connection of `master`, which ends with this value.
     Ssh { address: SshAddress, _master: Box<Child> },
@@ -94,6 +95,7 @@ fn remote_command(length: usize, sudo: bool) -> String {
 
 impl SshSession {
     /// Returns a session for this host.
+    #[cfg(target_os = "linux")]
     pub(super) fn local() -> Self {
         Self { shell: Shell::Local, sudo: !rustix::process::geteuid().is_root() }
     }
@@ -105,13 +107,15 @@ impl SshSession {
         // An earlier connection to this host may have been killed.
         let _ = std::fs::remove_file(&control);
         let mut command = address.command();
-        command.args(["-M", "-o", "ControlPersist=no", "-o", "BatchMode=yes", "-o", "LogLevel=ERROR"]);
+        command.args(["-o", "BatchMode=yes", "-o", "LogLevel=ERROR"]);
         // A host that loses its power must not block the command forever.
         command.args(["-o", "ServerAliveInterval=10", "-o", "ServerAliveCountMax=3"]);
-        command.arg("-S").arg(&control);
+        if SHARES_SSH_CONNECTIONS {
+            command.args(["-M", "-o", "ControlPersist=no", "-S"]).arg(&control);
+        }
         // The connection ends when this process ends, because `cat` then reads the end of its input.
         command.args(["--", address.host(), &format!("sh -c 'echo {READY}; exec cat'")]);
-        command.process_group(0).kill_on_drop(true);
+        ignore_interrupts(command.kill_on_drop(true).as_std_mut());
         let mut master = spawn(&mut command)?;
         let mut lines = BufReader::new(master.stdout.take().ok_or("ssh has no output")?.take(MAX_OUTPUT)).lines();
         while let Some(line) = lines.next_line().await.map_err(|e| format!("read from ssh: {e}"))? {
@@ -132,8 +136,10 @@ impl SshSession {
     /// Runs all further commands as root with `sudo`.
     pub(super) fn use_sudo(&mut self) {
         self.sudo = true;
-        if let Shell::Ssh { address, .. } = &mut self.shell {
-            *address = address.with_sudo();
+        match &mut self.shell {
+            #[cfg(target_os = "linux")]
+            Shell::Local => {}
+            Shell::Ssh { address, .. } => *address = address.with_sudo(),
         }
     }
 
@@ -148,6 +154,7 @@ impl SshSession {
         let script = format!("{PATH}{script}");
         let remote = remote_command(script.len(), self.sudo);
         let mut command = match &self.shell {
+            #[cfg(target_os = "linux")]
             Shell::Local => {
                 let mut command = Command::new("sh");
                 command.arg("-c").arg(remote).process_group(0);
@@ -179,7 +186,8 @@ impl SshSession {
     /// Returns a client for the daemon of the host.
     pub(super) fn client(&self) -> Client {
         match &self.shell {
-            Shell::Local => install::daemon(),
+            #[cfg(target_os = "linux")]
+            Shell::Local => crate::install::daemon(),
             Shell::Ssh { address, .. } => Client::new(DaemonAddress::Ssh(address.clone()), Vec::new(), ErrorStyle::Skep),
         }
     }

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::io::{self, BufWriter, IsTerminal, Read, Write};
 use std::path::{Path, PathBuf};
 
-use skep_archive::{Bundle, Choice, Compression, open_root};
+use skep_archive::local::{Bundle, with_slashes};
+use skep_archive::{Choice, Compression};
 use skep_dockerfile::{Graph, Ignore, NamedContext, is_git};
 
 use super::needed::NeededPaths;
@@ -257,6 +258,7 @@ impl ContextFiles {
         if needed == Choice::Skip || self.ignored.is_empty() {
             return needed;
         }
+        let path = with_slashes(path);
         let path = path.to_string_lossy();
         match self.ignored.ignores(&path) {
             false => needed,
@@ -285,7 +287,7 @@ impl ArchiveParts {
             match from {
                 Some(files) => {
                     let select = |path: &Path, is_directory: bool| files.choose(path, is_directory);
-                    bundle.directory(open_root(&files.directory)?, name, &select)?;
+                    bundle.directory_at(&files.directory, name, &select)?;
                 }
                 None => bundle.folder(name)?,
             }

@@ -4,7 +4,7 @@
 use std::io::{self, IsTerminal, Write};
 use std::path::Path;
 
-use skep_archive::{extract, open_root};
+use skep_archive::local::{Destination, Owner};
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use crate::app::{App, Failure};
@@ -111,10 +111,10 @@ impl OutputDestination {
             Self::Directory(path) => {
                 let failed = |e: io::Error| format!("create {path}: {}", cause(&e));
                 std::fs::create_dir_all(path).map_err(failed)?;
-                let directory = open_root(Path::new(path)).map_err(|e| failed(e.into()))?;
+                let directory = Destination::open(Path::new(path), Owner::Caller).map_err(failed)?;
                 let (mut reader, writer) = io::pipe().map_err(|e| format!("make a pipe: {e}"))?;
                 let work = spawn_blocking(move || {
-                    extract(&mut reader, &directory, Path::new(""), copy::extraction(false))?;
+                    directory.extract(&mut reader, None)?;
                     // An archive may continue after its last entry.
                     io::copy(&mut reader, &mut io::sink()).map(drop)
                 });

@@ -65,7 +65,7 @@ pub(super) fn header(given: &[String]) -> Result<Option<String>, Failure> {
             SecretSource::Variable(name) => {
                 let value = std::env::var_os(&name);
                 let missing = || Failure::new(format!("ERROR: secret {id}: the environment variable {name} is not set"));
-                std::os::unix::ffi::OsStringExt::into_vec(value.ok_or_else(missing)?)
+                value.ok_or_else(missing)?.into_encoded_bytes()
             }
         };
         total += value.len();

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
-use skep_archive::{Extract, extract_as, open_root, pack_as};
+use skep_archive::local::{self, Owner, pack_as, with_slashes};
 
 use crate::app::{App, Failure};
 use crate::client::{Client, ResponseStream, Written, escape, query, written};
@@ -29,10 +29,10 @@ enum Location<'a> {
     Container(&'a str, &'a str),
 }
 
-/// Parses `CONTAINER:PATH` or a local path. Text that starts with a dot or slash is always a local path.
+/// Parses `CONTAINER:PATH` or a local path. Text that starts with a dot, a slash or a drive is always a local path.
 fn parse_location(text: &str) -> Location<'_> {
     match text.split_once(':') {
-        Some((container, path)) if !text.starts_with('/') && !container.starts_with('.') && !container.is_empty() => {
+        Some((container, path)) if !Path::new(text).has_root() && !container.starts_with('.') && !container.is_empty() => {
             Location::Container(container, path)
         }
         _ => Location::Local(text),
@@ -86,11 +86,16 @@ pub(crate) fn container(matches: &Matches) -> Result<Option<&str>, Failure> {
 pub(crate) async fn copy(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let client = app.client().await?;
     let (from, to) = (matches.arg(0), matches.arg(1));
+    let local = |path| with_slashes(Path::new(path)).display().to_string();
     match (parse_location(from), parse_location(to)) {
         (Location::Container(..), Location::Container(..)) => Err(Failure::new("copying between containers is not supported")),
         (Location::Local(_), Location::Local(_)) => Err(Failure::new("must specify at least one container source")),
-        (Location::Container(container, path), Location::Local(here)) => copy_out(client, matches, container, path, here).await,
-        (Location::Local(here), Location::Container(container, path)) => copy_in(client, matches, here, container, path).await,
+        (Location::Container(container, path), Location::Local(here)) => {
+            copy_out(client, matches, container, path, &local(here)).await
+        }
+        (Location::Local(here), Location::Container(container, path)) => {
+            copy_in(client, matches, &local(here), container, path).await
+        }
     }
 }
 
@@ -137,17 +142,10 @@ async fn copy_out(client: &Client, matches: &Matches, container: &str, path: &st
     };
     let name = stat["name"].as_str().unwrap_or_default().to_owned();
     let (dir, requested) = target_name(&name, is(&stat, DIRECTORY), local_path, found)?;
-    let how = extraction(matches.on("archive"));
-    let bytes = unpack(stream, dir, how, (name, requested)).await?;
+    let owner = if matches.on("archive") { Owner::Archived } else { Owner::Caller };
+    let bytes = unpack(stream, dir, owner, (name, requested)).await?;
     report_size(matches, bytes, local_path);
     Ok(0)
-}
-
-/// Returns how files of containers and images become files of this host. Unless they keep their owner, they belong to the user of this
-/// command, and programs do not get the rights of this user.
-pub(crate) fn extraction(keep_owner: bool) -> Extract {
-    let owner = (!keep_owner).then(|| (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw()));
-    Extract { owner, keep_kinds: true, drop_privileges: !keep_owner, ..Extract::default() }
 }
 
 /// Writes an archive to standard output.
@@ -161,14 +159,14 @@ async fn write_to_stdout(mut stream: ResponseStream) -> Result<u8, Failure> {
 }
 
 /// Unpacks an archive while it is received. Returns its size in bytes.
-async fn unpack(mut stream: ResponseStream, dir: PathBuf, how: Extract, rename: (String, String)) -> Result<u64, Failure> {
+async fn unpack(mut stream: ResponseStream, dir: PathBuf, owner: Owner, rename: (String, String)) -> Result<u64, Failure> {
     let dir = if dir.as_os_str().is_empty() { PathBuf::from(".") } else { dir };
-    let root = open_root(&dir).map_err(|e| Failure::new(format!("{}: {}", dir.display(), io::Error::from(e))))?;
+    let root = local::Destination::open(&dir, owner).map_err(|e| Failure::new(format!("{}: {e}", dir.display())))?;
     let (reader, mut writer) = io::pipe().map_err(|e| Failure::new(format!("make a pipe: {e}")))?;
     let work = tokio::task::spawn_blocking(move || {
         let (from, to) = rename;
         let mut reader = reader;
-        let done = extract_as(&mut reader, &root, Path::new(""), how, Some((Path::new(&from), Path::new(&to))));
+        let done = root.extract(&mut reader, Some((Path::new(&from), Path::new(&to))));
         // Data after the end of the archive is discarded, so that the writer is not blocked.
         let _ = io::copy(&mut reader, &mut io::sink());
         done
@@ -220,7 +218,7 @@ async fn copy_in(client: &Client, matches: &Matches, local_path: &str, container
     let absolute = std::path::absolute(&source).map_err(missing)?;
     let pack = move |writer: io::PipeWriter| {
         let name = if name.is_empty() { "." } else { &name };
-        pack_as(&open_root(Path::new("/"))?, &absolute, name.as_bytes(), writer)
+        pack_as(&absolute, name, writer)
     };
     let Written { reader, bytes, work } = written(pack).map_err(|e| Failure::new(format!("make a pipe: {e}")))?;
     let dir = if dir.as_os_str().is_empty() { "/".to_owned() } else { dir.display().to_string() };
@@ -294,8 +292,8 @@ pub(crate) mod tests {
     #[test]
     fn programs_lose_their_privileges_with_their_owner() {
         let directory = tempfile::tempdir().expect("a directory");
-        let root = open_root(directory.path()).expect("opened");
-        extract_as(&set_id_program()[..], &root, Path::new(""), extraction(false), None).expect("unpacked");
+        let root = local::Destination::open(directory.path(), Owner::Caller).expect("opened");
+        root.extract(&set_id_program()[..], None).expect("unpacked");
         let mode = std::os::unix::fs::MetadataExt::mode(&directory.path().join("program").metadata().expect("there"));
         assert_eq!(mode & 0o7777, 0o755);
     }

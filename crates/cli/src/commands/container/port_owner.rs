@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use serde_json::Value;
-use tokio::net::UnixStream;
 
 use crate::app::{App, Failure, FailureKind};
 use crate::client::Client;
+use crate::platform;
 
 /// Adds the container or process that uses the port to an error about a port in use. `docker` prints only Docker's text.
 pub(super) async fn explain(app: &App, client: &Client, mut failure: Failure) -> Failure {
@@ -45,8 +45,7 @@ async fn container(client: &Client, port: u16) -> Option<String> {
 async fn process(client: &Client, port: u16) -> Option<String> {
     let host = client.host();
     // The daemon may run in another network namespace, so its own socket tables are read.
-    let socket = UnixStream::connect(host.strip_prefix("unix://")?).await.ok()?;
-    let daemon = socket.peer_cred().ok()?.pid()?;
+    let daemon = platform::peer_process(Path::new(host.strip_prefix("unix://")?)).await?;
     find_process(Path::new("/proc"), &daemon.to_string(), port)
 }
 

@@ -1,7 +1,6 @@
 //! `run`, `create`, `start`, `attach` and `exec`, with the exit codes of Docker's client.
 
 use serde_json::Value;
-use tokio::signal::unix::{SignalKind, signal};
 
 use super::body::{attached, body};
 use super::port_owner;
@@ -11,15 +10,16 @@ use crate::client::{Client, RequestRefusal, ResponseStream, escape, query};
 use crate::commands::image;
 use crate::grammar::Matches;
 use crate::output::{print, warn};
+use crate::platform::{self, Signal};
 
 /// Signals that are forwarded to the container's process.
-const SIGNALS: [(&str, SignalKind); 6] = [
-    ("INT", SignalKind::interrupt()),
-    ("TERM", SignalKind::terminate()),
-    ("HUP", SignalKind::hangup()),
-    ("QUIT", SignalKind::quit()),
-    ("USR1", SignalKind::user_defined1()),
-    ("USR2", SignalKind::user_defined2()),
+const SIGNALS: [(&str, Signal); 6] = [
+    ("INT", Signal::Interrupt),
+    ("TERM", Signal::Terminate),
+    ("HUP", Signal::Hangup),
+    ("QUIT", Signal::Quit),
+    ("USR1", Signal::User1),
+    ("USR2", Signal::User2),
 ];
 
 /// Adds the program's name and a hint to an error of `run` or `create`, and sets the exit code of Docker's client.
@@ -220,7 +220,7 @@ async fn forward_signals(client: &Client, id: &str, on: bool) {
     let (sender, mut received) = tokio::sync::mpsc::channel::<&str>(SIGNALS.len());
     for (name, kind) in SIGNALS {
         let sender = sender.clone();
-        if let Ok(mut caught) = signal(kind) {
+        if let Ok(mut caught) = platform::listen(kind) {
             tokio::spawn(async move {
                 while caught.recv().await.is_some() {
                     if sender.send(name).await.is_err() {

@@ -2,11 +2,11 @@
 //! output ends or the user presses the detach keys.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::signal::unix::{SignalKind, signal};
 
 use super::output::copy_raw;
 use crate::app::Failure;
 use crate::client::{Client, RawConnection};
+use crate::platform::{self, Signal};
 use crate::terminal::{self, ModeGuard};
 
 /// Reason for the end of a session.
@@ -111,7 +111,7 @@ impl AttachSession<'_> {
         let (mut from, mut to) = tokio::io::split(raw.io);
         let (client, tty, path) = (self.client, self.tty, self.resize.clone());
         let sizes = async {
-            if tty && let Ok(mut changed) = signal(SignalKind::window_change()) {
+            if tty && let Ok(mut changed) = platform::listen(Signal::WindowChange) {
                 while changed.recv().await.is_some() {
                     resize(client, &path).await;
                 }

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
@@ -14,6 +13,7 @@ use serde_json::Value;
 use crate::app::Failure;
 use crate::client::{Client, query};
 use crate::output::human::cause;
+use crate::platform;
 
 /// Max size of the manifest and the configuration. Daemons accept no larger ones.
 const MAX_DOCUMENT: u64 = 4 << 20;
@@ -31,7 +31,7 @@ pub(super) struct ArchivedFile {
 impl Read for ArchivedFile {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let room = usize::try_from(self.left).map_or(buffer.len(), |left| left.min(buffer.len()));
-        let length = self.archive.read_at(&mut buffer[..room], self.position)?;
+        let length = platform::read_at(&self.archive, &mut buffer[..room], self.position)?;
         if length == 0 && room > 0 {
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the archive is not complete"));
         }
@@ -88,7 +88,7 @@ fn list(archive: &Arc<File>) -> io::Result<BTreeMap<PathBuf, ArchivedFile>> {
 /// Creates a file without a name, which disappears with the process.
 fn temporary_file(directory: &Path) -> io::Result<File> {
     let path = directory.join(format!("skep-image-{}", std::process::id()));
-    let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
+    let file = platform::private_file().read(true).open(&path)?;
     std::fs::remove_file(&path)?;
     Ok(file)
 }
@@ -96,9 +96,9 @@ fn temporary_file(directory: &Path) -> io::Result<File> {
 impl ExportedImage {
     /// Gets an image from an engine.
     pub(super) async fn from_engine(engine: &Client, name: &str) -> Result<Self, Failure> {
-        // `/tmp` is in memory on many systems.
-        let directory =
-            std::env::var_os("TMPDIR").filter(|dir| !dir.is_empty()).map_or_else(|| "/var/tmp".into(), PathBuf::from);
+        let directory = std::env::var_os("TMPDIR")
+            .filter(|dir| !dir.is_empty())
+            .map_or_else(platform::large_temporary_directory, PathBuf::from);
         let failed = |e: io::Error| {
             let next = "set TMPDIR to a directory with space for the image";
             Failure::new(format!("write {name} to a temporary file in {}: {}: {next}", directory.display(), cause(&e)))

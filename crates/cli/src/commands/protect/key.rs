@@ -1,8 +1,6 @@
 //! The file that a person must keep: the key of the backups, their target, and the access to it.
 
-use std::fs::File;
 use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use skep_own_api::backups::BackupBody;
@@ -14,6 +12,7 @@ use crate::commands::volume::backup::{access, key};
 use crate::grammar::Matches;
 use crate::output::human::cause;
 use crate::output::{print, warn};
+use crate::platform;
 
 const DEFAULT: &str = "skep-recovery.key";
 
@@ -146,7 +145,7 @@ impl RecoveryKey {
             self.stacks_key,
             self.settings(&self.access.key)
         );
-        let created = File::options().write(true).create_new(true).mode(0o600).open(path);
+        let created = platform::private_file().open(path);
         let written = created.and_then(|mut file| file.write_all(content.as_bytes()).and_then(|()| file.sync_all()));
         written.map_err(|e| Failure::new(format!("write the key to {path}: {}: name another file with --key", cause(&e))))?;
         print(&format!("Wrote {path}. Keep it outside of these servers, and out of Git: nothing can be restored without it.\n"))

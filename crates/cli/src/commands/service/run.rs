@@ -5,7 +5,6 @@ mod follow;
 
 use std::hash::{BuildHasher, RandomState};
 use std::io::IsTerminal;
-use std::os::unix::fs::FileTypeExt;
 
 use serde_json::{Value, json};
 use skep_compose::{BRACES_LABEL, escape_braces};
@@ -13,7 +12,6 @@ use skep_options::{EXPIRES, GROUP, USERNS, VOLUME_WAIT};
 use skep_types::container::ATTACHED_LABEL;
 use skep_types::spec::{NetworkAttachmentSpec, Placement};
 use skep_types::stack::RUN_STACK_LABEL;
-use tokio::signal::unix::{SignalKind, signal};
 
 use self::follow::{Streams, follow};
 use super::find;
@@ -24,6 +22,7 @@ use crate::config::auth;
 use crate::grammar::Matches;
 use crate::options;
 use crate::output::warn;
+use crate::platform::{self, Signal};
 
 pub(super) const FLAGS: &str = "
     --entrypoint string Overwrite the entrypoint of the service
@@ -155,7 +154,7 @@ pub(super) async fn run(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let client = app.client().await?;
     let mut spec = job_for(client, matches.arg(0)).await?;
     // Not an error, because ssh and CI jobs provide a pipe even without input.
-    if !streams.has_input && std::fs::metadata("/dev/stdin").is_ok_and(|input| input.is_file() || input.file_type().is_fifo()) {
+    if !streams.has_input && platform::has_redirected_input() {
         warn("WARNING: the command gets no input. To send some, use -i");
     }
     spec["Labels"][BRACES_LABEL] = json!("{{");
@@ -165,10 +164,10 @@ pub(super) async fn run(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let header = matches.on("with-registry-auth").then(|| auth::header(&app.config, image));
     let headers: Vec<(&str, &str)> = header.iter().map(|value| ("X-Registry-Auth", value.as_str())).collect();
     // From here on, a signal must not prevent the removal.
-    let listen = |kind| signal(kind).map_err(|e| Failure::new(format!("listen for signals: {e}")));
-    let mut interrupt = listen(SignalKind::interrupt())?;
-    let mut terminate = listen(SignalKind::terminate())?;
-    let mut hangup = listen(SignalKind::hangup())?;
+    let listen = |kind| platform::listen(kind).map_err(|e| Failure::new(format!("listen for signals: {e}")));
+    let mut interrupt = listen(Signal::Interrupt)?;
+    let mut terminate = listen(Signal::Terminate)?;
+    let mut hangup = listen(Signal::Hangup)?;
     client.call_with("POST", "/services/create", &headers, Some(&spec)).await?;
     let result = tokio::select! {
         result = follow(app, client, name, streams) => result,

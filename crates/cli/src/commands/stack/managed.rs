@@ -15,6 +15,7 @@ use crate::client::{Client, ClientError, escape};
 use crate::commands::up::{program, run};
 use crate::output::time::now;
 use crate::output::{print, warn};
+use crate::platform;
 
 /// Interval between two queries.
 const POLL: Duration = Duration::from_millis(200);
@@ -236,7 +237,7 @@ fn new_key() -> String {
 /// Returns the name of the user who has typed the command, also under sudo. Empty if the daemon would refuse it.
 fn user() -> String {
     let is_name = |name: &String| (1..=MAX_USER).contains(&name.len()) && !name.contains(char::is_control);
-    ["SUDO_USER", "USER"].into_iter().find_map(|variable| std::env::var(variable).ok().filter(is_name)).unwrap_or_default()
+    platform::USER_VARIABLES.iter().find_map(|variable| std::env::var(variable).ok().filter(is_name)).unwrap_or_default()
 }
 
 fn object_line(ObjectChange { kind, name, action }: &ObjectChange) -> Option<String> {

@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::io::Read;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use skep_archive::local::Attributes;
 use skep_compose::{ComposeWarning, FileErrors, FileInfo, FileReader, LoadOptions, Project, Stack, WarningKind, limits, load};
 
 use crate::app::Failure;
 use crate::grammar::Matches;
 use crate::output::human::cause;
 use crate::output::warn;
+use crate::platform;
 
 /// Access to local files.
 #[derive(Debug)]
@@ -20,7 +21,8 @@ impl FileReader for Disk {
     fn info(&self, path: &Path) -> Option<FileInfo> {
         let meta = std::fs::metadata(path).ok()?;
         let is_directory_or_empty = meta.is_dir() || meta.is_file() && meta.len() == 0;
-        Some(FileInfo { uid: meta.uid(), gid: meta.gid(), mode: meta.mode() & 0o777, is_directory_or_empty })
+        let Attributes { uid, gid, mode, .. } = Attributes::of(path, &meta).ok()?;
+        Some(FileInfo { uid, gid, mode: mode & 0o777, is_directory_or_empty })
     }
 
     fn read(&self, path: &Path, limit: usize) -> Result<Option<Vec<u8>>, String> {
@@ -80,7 +82,12 @@ pub fn project(matches: &Matches, interpolate: bool) -> Result<Project, Failure>
 /// Returns the variables of this process. Compose files can only refer to those that are valid UTF-8.
 #[must_use]
 pub fn environment() -> BTreeMap<String, String> {
-    std::env::vars_os().filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?))).collect()
+    // Windows has no such variable, and `~` needs it.
+    let home = platform::home().map(|home| ("HOME".into(), home.into_os_string()));
+    home.into_iter()
+        .chain(std::env::vars_os())
+        .filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?)))
+        .collect()
 }
 
 /// Returns the current directory.

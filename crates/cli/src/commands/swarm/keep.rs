@@ -16,6 +16,7 @@ use crate::client::escape;
 use crate::grammar::Matches;
 use crate::output::human::cause;
 use crate::output::{print, print_bytes};
+use crate::platform;
 use crate::response::typed;
 
 pub(super) async fn status(app: &App, matches: &Matches) -> Result<u8, Failure> {
@@ -83,12 +84,11 @@ pub(super) async fn renew(app: &App, matches: &Matches) -> Result<u8, Failure> {
 
 /// Writes a backup that only its owner can read. An incomplete file is removed.
 fn save(file: &Path, bytes: &[u8]) -> Result<(), Failure> {
-    use std::os::unix::fs::OpenOptionsExt;
     let fail = |e: std::io::Error| Failure::new(format!("write {}: {e}", file.display()));
     if file == Path::new("-") {
         return print_bytes(bytes);
     }
-    let mut out = std::fs::File::options().write(true).create_new(true).mode(0o600).open(file).map_err(fail)?;
+    let mut out = platform::private_file().open(file).map_err(fail)?;
     out.write_all(bytes).and_then(|()| out.sync_all()).map_err(|e| {
         // An incomplete backup could be mistaken for a complete one.
         let _ = std::fs::remove_file(file);

@@ -11,6 +11,7 @@ use crate::app::Failure;
 use crate::commands::stack::source::{self, Disk};
 use crate::grammar::Matches;
 use crate::output::warn;
+use crate::platform;
 
 /// Options that select the files and the stack.
 pub(super) const FLAGS: &str = "
@@ -140,7 +141,7 @@ fn names_files(directory: &Path) -> Result<bool, Failure> {
 /// Returns the files in `COMPOSE_FILE`.
 fn chosen_files(variables: &Variables) -> Vec<String> {
     let separator = variables.get("COMPOSE_PATH_SEPARATOR").filter(|separator| !separator.is_empty());
-    split(variables.get("COMPOSE_FILE").map(String::as_str), separator.map_or(":", String::as_str))
+    split(variables.get("COMPOSE_FILE").map(String::as_str), separator.map_or(platform::LIST_SEPARATOR, String::as_str))
 }
 
 /// Returns the files in `COMPOSE_FILE`, or those in the current directory or the nearest parent that has one.

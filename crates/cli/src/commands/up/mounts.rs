@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
+use skep_archive::local::with_slashes;
 use skep_compose::{Stack, StackService, path_name};
 use skep_types::path::{is_runtime, is_socket, is_system};
 use skep_types::stack::SHARED_PATHS_LABEL;
@@ -168,7 +169,7 @@ pub(super) fn decide(stack: &mut Stack, surroundings: &Surroundings<'_>) -> Moun
                     outer.clone_into(&mut needed.directory);
                     let mut options = json!({"NoCopy": true, "Labels": {NAMESPACE: stack.name}});
                     if let Some(part) = path.strip_prefix(outer).ok().filter(|_| path != outer) {
-                        options["Subpath"] = json!(part.to_string_lossy());
+                        options["Subpath"] = json!(with_slashes(part).to_string_lossy());
                         needed.parts.insert(part.to_owned());
                     }
                     let target = mount["Target"].take();
@@ -196,7 +197,10 @@ pub(super) fn decide(stack: &mut Stack, surroundings: &Surroundings<'_>) -> Moun
 /// Returns a path as seen from the project, so that each checkout finds the same volume.
 fn relative(path: &Path, directory: &Path) -> String {
     let steps = directory.ancestors().enumerate().find_map(|(up, base)| Some((up, path.strip_prefix(base).ok()?)));
-    steps.map(|(up, rest)| format!("{}{}", "../".repeat(up), rest.display())).unwrap_or_default()
+    steps
+        .map(|(up, rest)| format!("{}{}", "../".repeat(up), with_slashes(rest).display()))
+        // The path is on another drive.
+        .unwrap_or_else(|| with_slashes(path).display().to_string())
 }
 
 #[cfg(test)]

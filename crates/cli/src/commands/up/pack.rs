@@ -2,12 +2,14 @@
 
 use std::fs;
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
+use skep_archive::local::{Attributes, with_slashes};
 use tar::{Builder, EntryType, Header};
+
+use crate::output::warn;
 
 /// Max bytes of one image. It is packed in memory, and each node of the service gets a copy.
 const MAX_BYTES: u64 = 100_000_000;
@@ -96,11 +98,12 @@ impl Packer {
         if self.bytes > MAX_BYTES {
             return Err(io::Error::other(format!("the files have more than {} MB", MAX_BYTES / 1_000_000)));
         }
+        let attributes = Attributes::of(path, &meta)?;
         let of = |kind| {
-            let mut header = header(kind, meta.mode() & 0o7777);
-            header.set_uid(meta.uid().into());
-            header.set_gid(meta.gid().into());
-            header.set_mtime(u64::try_from(meta.mtime()).unwrap_or(0));
+            let mut header = header(kind, attributes.mode);
+            header.set_uid(attributes.uid.into());
+            header.set_gid(attributes.gid.into());
+            header.set_mtime(attributes.mtime);
             header
         };
         if meta.is_dir() {
@@ -108,9 +111,16 @@ impl Packer {
             return fs::read_dir(path)?.map(|entry| Ok(entry?.file_name().into())).collect();
         }
         if meta.is_file() {
-            self.append(of(EntryType::Regular), name, &fs::read(path)?)?;
+            let content = fs::read(path)?;
+            // Git for Windows converts line ends at a checkout, and Linux then looks for an interpreter such as `sh\r`.
+            if cfg!(windows) && is_script_with_crlf(&content) {
+                let remedy = "save it with LF, and give it eol=lf in .gitattributes";
+                warn(&format!("WARNING: the script {} has CRLF line ends, so Linux cannot run it: {remedy}", path.display()));
+            }
+            self.append(of(EntryType::Regular), name, &content)?;
         } else if meta.is_symlink() {
             let (mut header, target) = (of(EntryType::Symlink), fs::read_link(path)?);
+            let target = with_slashes(&target);
             self.identify(&header, name, target.as_os_str().as_encoded_bytes())?;
             self.layer.append_link(&mut header, name, target)?;
         } else {
@@ -126,7 +136,7 @@ impl Packer {
     }
 
     fn identify(&mut self, header: &Header, name: &Path, content: &[u8]) -> io::Result<()> {
-        self.content.update(name.as_os_str().as_encoded_bytes());
+        self.content.update(with_slashes(name).as_os_str().as_encoded_bytes());
         self.content.update(format!("\0{} {} {}\0", header.entry_type().as_byte(), header.mode()?, content.len()));
         self.content.update(content);
         Ok(())
@@ -140,6 +150,10 @@ impl Packer {
         let config = json!({"architecture": "amd64", "os": "linux", "config": {}, "rootfs": rootfs}).to_string();
         Ok(PackedFiles { digest: hex::encode(self.content.finalize()), id: digest(config.as_bytes()), config, layer })
     }
+}
+
+fn is_script_with_crlf(content: &[u8]) -> bool {
+    content.starts_with(b"#!") && content.split(|byte| *byte == b'\n').next().is_some_and(|line| line.ends_with(b"\r"))
 }
 
 fn header(kind: EntryType, mode: u32) -> Header {

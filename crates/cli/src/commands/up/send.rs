@@ -1,7 +1,6 @@
 //! Brings files of this computer to the swarm: those that travel with each deploy, and the first files of volumes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +16,7 @@ use crate::app::{App, Failure};
 use crate::client::{Client, ClientError, escape, query};
 use crate::commands::image::pull;
 use crate::output::print;
+use crate::platform;
 
 /// Label of a service with the digest of its sent files.
 pub(super) const DIGEST: &str = "com.skep.up.files";
@@ -38,9 +38,12 @@ pub(super) struct Uploads {
 
 /// True if the daemon has the same directory as this computer.
 pub(super) async fn is_on_node(app: &App, directory: &Path) -> Result<bool, Failure> {
+    if !cfg!(target_os = "linux") {
+        return Ok(false);
+    }
     let Ok(meta) = std::fs::metadata(directory) else { return Ok(false) };
     let found = paths::describe(app, &directory.to_string_lossy()).await?;
-    Ok(found.inode == Some(meta.ino()) && found.changed == Some((meta.ctime(), meta.ctime_nsec())))
+    Ok(platform::is_same_file(&meta, &found))
 }
 
 impl Uploads {

@@ -1,6 +1,5 @@
 //! `--dry-run`: finds images that a build would replace, without building them.
 
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -10,6 +9,7 @@ use skep_units::date::parse;
 use crate::app::{App, Failure};
 use crate::client::ClientError;
 use crate::commands::image::pull;
+use crate::platform;
 
 /// Max files to look at. Beyond it, the image counts as outdated, which costs one needless build.
 const MAX_FILES: usize = 50_000;
@@ -47,10 +47,7 @@ pub(super) async fn outdated(app: &App, builds: &[ServiceBuild]) -> Result<Vec<S
 
 /// True if a file was written, renamed, removed or given another mode after this time, or if a directory cannot be read.
 fn has_newer_file(directory: &Path, time: SystemTime) -> bool {
-    let is_newer = |meta: &std::fs::Metadata| {
-        let changed = Duration::new(meta.ctime().try_into().unwrap_or(0), meta.ctime_nsec().try_into().unwrap_or(0));
-        SystemTime::UNIX_EPOCH + changed > time
-    };
+    let is_newer = |meta: &std::fs::Metadata| platform::changed(meta) > time;
     if std::fs::metadata(directory).map_or(true, |meta| is_newer(&meta)) {
         return true;
     }

@@ -15,6 +15,7 @@ use crate::output::human::{cause, unsigned_size};
 use crate::output::list::{Column, List};
 use crate::output::time::{parse_local, rfc3339_seconds};
 use crate::output::warn;
+use crate::platform;
 use crate::progress::show::Screen;
 
 /// Max size of a key file in bytes. A token of AWS has a few thousand characters.
@@ -40,7 +41,7 @@ fn variable(names: &[&str]) -> String {
 
 /// Makes a path absolute, because the daemon has another directory.
 pub(super) fn absolute(path: &str) -> Result<String, Failure> {
-    let path = std::path::absolute(path).map_err(|e| Failure::new(format!("{path}: {}", cause(&e))))?;
+    let path = platform::node_path(path).map_err(|e| Failure::new(format!("{path}: {}", cause(&e))))?;
     Ok(path.display().to_string())
 }
 
