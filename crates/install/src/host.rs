@@ -5,6 +5,8 @@ mod cloud_init;
 mod health;
 mod list;
 mod member;
+mod new_swarm;
+mod package;
 mod probe;
 mod program;
 mod reboot;
@@ -25,6 +27,8 @@ use skep_cli::commands::node::volumes::VOLUMES;
 use skep_cli::grammar::{Arity, Command};
 use skep_cli::output::warn;
 
+use self::program::PACKAGE;
+
 const ADD: &str = "
     --advertise-addr string Interface or address of the hosts for other nodes
     --dry-run bool Check the hosts and show the remaining steps
@@ -34,8 +38,9 @@ const ADD: &str = "
     --from-docker bool Migrate the containers of Docker on the hosts, and stop Docker
     --label list* Add a node label (key=value)
     --leave-other bool Let hosts leave another swarm
+    --new string Start a new swarm on the hosts, and select it as the context with this name
     --parallel uint Number of hosts to set up at the same time (default 16)
-    --role string Role of the nodes (worker, manager) (default worker)";
+    --role string Role of the nodes (worker, manager) (default worker; a new swarm gets up to three managers)";
 const CLOUD_INIT: &str = "
     --for duration Time until the join token expires (default 1h)
     --role string Role of the nodes (worker, manager) (default worker)
@@ -62,20 +67,21 @@ pub(super) const GROUP: Command = Command::group(
             "[OPTIONS] [USER@]ADDRESS[:PORT]...",
             "Install Skep on hosts and add them to the swarm",
             Arity::Any,
-            &[ADD],
+            &[ADD, PACKAGE],
             |a, m| Box::pin(add::add(a, m)),
         )
         .with_examples(&[
             "host add root@10.0.0.2 admin@10.0.0.3",
             "host add --role manager root@10.0.0.4 root@10.0.0.5",
             "host add --label zone=a --file hosts.txt",
+            "host add --new prod --package skep.tar.xz root@10.0.0.1 root@10.0.0.2 root@10.0.0.3",
         ]),
         Command::new(
             "cloud-init",
             "--url URL [OPTIONS]",
             "Print user data with which new machines join the swarm at their first boot",
             Arity::None,
-            &[CLOUD_INIT],
+            &[CLOUD_INIT, PACKAGE],
             |a, m| Box::pin(cloud_init::cloud_init(a, m)),
         )
         .with_examples(&["host cloud-init --url https://example.com/skep --uses 20 --for 15m"]),
@@ -98,7 +104,7 @@ pub(super) const GROUP: Command = Command::group(
             "[OPTIONS] [HOST...]",
             "Install the version of this program on all hosts, one after the other",
             Arity::Any,
-            &[UPGRADE, VOLUMES],
+            &[UPGRADE, VOLUMES, PACKAGE],
             |a, m| Box::pin(upgrade::upgrade(a, m)),
         )
         .with_examples(&["host upgrade", "host upgrade --reboot node2 node3"]),

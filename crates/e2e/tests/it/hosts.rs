@@ -1,6 +1,7 @@
 //! `skep host`: machines that only have an SSH server become nodes, are upgraded, and are removed.
 
 mod laptop;
+mod new_swarm;
 mod pipeline;
 mod promise;
 use crate::docs::servers;

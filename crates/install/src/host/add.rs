@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
-use skep_cli::app::{App, Failure};
+use skep_cli::app::{App, Failure, FailureKind};
 use skep_cli::client::{Client, escape};
 use skep_cli::commands::node::update_spec;
 use skep_cli::grammar::Matches;
@@ -17,7 +17,8 @@ use skep_cli::terminal::confirm;
 use skep_own_api::access::{CreatedToken, TokenBody};
 use tokio::sync::Semaphore;
 
-use super::program::{ANSWERS, OwnBinary};
+use super::new_swarm::NewSwarm;
+use super::program::{ANSWERS, NO_PACKAGE, ServerBinary};
 use super::report::{self, HostOutcome, HostReport};
 use super::session::{SocketDir, SshSession};
 use super::target::{Logins, TargetHost, targets};
@@ -32,36 +33,46 @@ const READY_LIMIT: Duration = Duration::from_secs(180);
 /// Number of nodes above which the ingress network should be enlarged: its default subnet has 253 addresses.
 const MANY_NODES: usize = 200;
 
+/// Lets the user of a context use the daemon without `sudo`. This gives no new rights to a user who needs no password for `sudo`.
+const JOIN_GROUP: &str = r#"group=$(stat -c %G /run/skep/docker.sock)
+[ "$group" != root ] || { echo 'that is the group root: connect as root' >&2; exit 1; }
+usermod --append --groups "$group" "$SUDO_USER"
+"#;
+
 /// A change that makes a host a member of the swarm.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum JoinStep {
     Install,
     Leave,
     Migrate,
+    /// The first host of a new swarm takes this step instead of `Join`.
+    Create,
     Join,
 }
 
 impl JoinStep {
     /// All steps in their order.
-    const ALL: [Self; 4] = [Self::Install, Self::Leave, Self::Migrate, Self::Join];
+    const ALL: [Self; 5] = [Self::Install, Self::Leave, Self::Migrate, Self::Create, Self::Join];
 
     fn name(self) -> &'static str {
         match self {
             Self::Install => "install Skep",
             Self::Leave => "leave the other swarm",
             Self::Migrate => "migrate from Docker",
+            Self::Create => "create the swarm",
             Self::Join => "join the swarm",
         }
     }
 }
 
-/// Returns the steps that are left for a host without problems. With `from_docker`, containers move from Docker to Skep.
-fn remaining(facts: &probe::ProbeFacts, swarm: &probe::SwarmRequirements, from_docker: bool) -> Vec<JoinStep> {
+/// Returns the steps that are left for a host without problems. With `from_docker`, containers move from Docker to Skep. `last` is
+/// the step that makes the host a member.
+fn remaining(facts: &probe::ProbeFacts, swarm: &probe::SwarmRequirements, from_docker: bool, last: JoinStep) -> Vec<JoinStep> {
     let is_left = |step: &JoinStep| match step {
         JoinStep::Install => facts.membership == probe::Membership::NoDaemon,
         JoinStep::Leave => facts.is_elsewhere(swarm),
         JoinStep::Migrate => from_docker && facts.has_docker,
-        JoinStep::Join => facts.member(swarm).is_none(),
+        JoinStep::Create | JoinStep::Join => *step == last && facts.member(swarm).is_none(),
     };
     JoinStep::ALL.into_iter().filter(is_left).collect()
 }
@@ -101,7 +112,8 @@ fn member_outcome(node: &Value, desired: Option<&str>, labeled: bool) -> Result<
 /// Everything that the hosts of one command share.
 struct Adding<'a> {
     app: &'a App,
-    client: &'a Client,
+    /// The swarm that the first host creates, if there is none yet.
+    new: Option<&'a NewSwarm>,
     nodes: Vec<Value>,
     /// Difference between the manager's clock and this host's, in seconds.
     clock_offset: i64,
@@ -113,10 +125,10 @@ struct Adding<'a> {
     dry_run: bool,
     from_docker: bool,
     leave_other: bool,
-    program: OwnBinary,
+    program: Option<ServerBinary>,
     sockets: SocketDir,
-    /// Limits the number of hosts that join at the same time.
-    joins: Semaphore,
+    /// Lets one manager join at a time, because each changes the quorum.
+    manager_joins: Semaphore,
     /// True if the user sees each step when it begins. Copying the program takes minutes on a slow connection.
     is_watched: bool,
     /// Set by Ctrl-C: running steps are completed, but no others begin.
@@ -144,23 +156,47 @@ pub(super) async fn add(app: &App, matches: &Matches) -> Result<u8, Failure> {
     if matches.on("leave-other") && !matches.on("dry-run") && !confirm(matches.on("force"), warning)? {
         return Ok(0);
     }
-    let adding = &Adding::prepare(app, matches, &targets).await?;
+    let new = NewSwarm::requested(app, matches, &targets).await?;
+    let app = new.as_ref().map_or(app, |new| &new.app);
+    let mut adding = Adding::prepare(app, new.as_ref(), matches, &targets).await?;
+    let mut reports = Vec::new();
+    if new.is_some() {
+        reports.push(finish_steps(&adding.stop, adding_host(&adding, 0, &targets[0])).await?);
+    }
+    if new.is_none() || reports[0].node.is_some() {
+        adding.read_swarm().await.map_err(without_swarm)?;
+    }
+    let adding = &adding;
     let parallel = usize::try_from(matches.uint("parallel").unwrap_or(PARALLEL)).unwrap_or(usize::MAX).max(1);
-    let hosts = stream::iter(targets.iter().enumerate())
+    let hosts = stream::iter(targets.iter().enumerate().skip(reports.len()))
         .map(|(number, target)| async move { (number, adding_host(adding, number, target).await) });
-    let all = hosts.buffer_unordered(parallel).collect::<Vec<_>>();
-    let mut reports = finish_steps(&adding.stop, all).await?;
-    reports.sort_by_key(|(number, _)| *number);
-    let mut reports: Vec<HostReport> = reports.into_iter().map(|(_, report)| report).collect();
-    if !adding.dry_run && !adding.stop.get() {
+    let mut others = finish_steps(&adding.stop, hosts.buffer_unordered(parallel).collect::<Vec<_>>()).await?;
+    others.sort_by_key(|(number, _)| *number);
+    reports.extend(others.into_iter().map(|(_, report)| report));
+    let is_changing = !adding.dry_run && !adding.stop.get();
+    if is_changing && adding.has_swarm() {
         health::check(app, &mut reports).await;
     }
     print(&if format.is_some() { report::json_lines(&reports) } else { report::text(&reports) })?;
     if reports.iter().any(|r| matches!(r.outcome, HostOutcome::Changed(_))) {
-        let nodes = array(adding.client.call("GET", "/nodes", None).await?);
+        let nodes = array(app.client().await?.call("GET", "/nodes", None).await?);
         advice(&nodes).iter().for_each(|text| warn(text));
     }
+    if let Some(new) = &new
+        && !adding.dry_run
+        && reports.iter().all(|report| report.node.is_some())
+    {
+        warn(&new.select()?);
+    }
     Ok(u8::from(reports.iter().any(HostReport::has_problems)))
+}
+
+/// Adds the way to a new swarm to the error of a daemon that manages none.
+fn without_swarm(mut failure: Failure) -> Failure {
+    if failure.kind == FailureKind::Daemon {
+        failure.message += "\nTo start a new swarm on the hosts instead, add --new NAME";
+    }
+    failure
 }
 
 /// Adds one host and reports the result.
@@ -172,7 +208,12 @@ async fn adding_host(adding: &Adding<'_>, number: usize, target: &TargetHost) ->
 }
 
 impl<'a> Adding<'a> {
-    async fn prepare(app: &'a App, matches: &'a Matches, targets: &[TargetHost]) -> Result<Self, Failure> {
+    async fn prepare(
+        app: &'a App,
+        new: Option<&'a NewSwarm>,
+        matches: &'a Matches,
+        targets: &[TargetHost],
+    ) -> Result<Self, Failure> {
         let role = matches.text("role");
         if role.is_some_and(|role| !matches!(role, "worker" | "manager")) {
             return Err(Failure::new("invalid --role: expected worker or manager"));
@@ -181,30 +222,49 @@ impl<'a> Adding<'a> {
         if targets.len() > 1 && advertise.parse::<std::net::IpAddr>().is_ok() {
             return Err(Failure::new("--advertise-addr is an address of one host: for several hosts, name their interface"));
         }
-        let client = app.client().await?;
-        let nodes = array(client.call("GET", "/nodes", None).await?);
-        let info = client.call("GET", "/info", None).await?;
-        let now = i64::try_from(time::now() / 1_000_000_000).unwrap_or(0);
-        let manager_now = time::parse(text(&info["SystemTime"])).and_then(|at| i64::try_from(at / 1_000_000_000).ok());
-        let reachable = nodes.iter().map(|n| &n["ManagerStatus"]).filter(|m| m["Reachability"] == "reachable");
+        if new.is_some() && targets.len() == 1 && role == Some("worker") {
+            return Err(Failure::new("the first host of a new swarm is a manager: omit --role"));
+        }
         Ok(Self {
             app,
-            client,
-            clock_offset: manager_now.map_or(0, |manager| manager - now),
-            managers: reachable.map(|m| text(&m["Addr"]).to_owned()).collect(),
-            nodes,
+            new,
+            clock_offset: 0,
+            managers: Vec::new(),
+            nodes: Vec::new(),
             role,
             advertise,
             dry_run: matches.on("dry-run"),
             from_docker: matches.on("from-docker"),
             leave_other: matches.on("leave-other"),
-            program: OwnBinary::running()?,
+            program: ServerBinary::chosen(matches).await?,
             sockets: SocketDir::create()?,
-            // Each new manager changes the quorum.
-            joins: Semaphore::new(if role == Some("manager") { 1 } else { Semaphore::MAX_PERMITS }),
+            manager_joins: Semaphore::new(1),
             is_watched: std::io::stderr().is_terminal(),
             stop: Cell::new(false),
         })
+    }
+
+    /// Reads the nodes and the clock of the swarm.
+    async fn read_swarm(&mut self) -> Result<(), Failure> {
+        let client = self.app.client().await?;
+        self.nodes = array(client.call("GET", "/nodes", None).await?);
+        let info = client.call("GET", "/info", None).await?;
+        let now = i64::try_from(time::now() / 1_000_000_000).unwrap_or(0);
+        let manager_now = time::parse(text(&info["SystemTime"])).and_then(|at| i64::try_from(at / 1_000_000_000).ok());
+        self.clock_offset = manager_now.map_or(0, |manager| manager - now);
+        let reachable = self.nodes.iter().map(|n| &n["ManagerStatus"]).filter(|m| m["Reachability"] == "reachable");
+        self.managers = reachable.map(|m| text(&m["Addr"]).to_owned()).collect();
+        Ok(())
+    }
+
+    /// False until the first host has created a new swarm.
+    fn has_swarm(&self) -> bool {
+        !self.nodes.is_empty()
+    }
+
+    /// Returns the role that the host at this position gets when it joins.
+    fn role(&self, number: usize) -> &str {
+        self.role.or_else(|| self.new.map(|new| new.role(number))).unwrap_or("worker")
     }
 
     fn swarm(&self) -> probe::SwarmRequirements {
@@ -212,7 +272,7 @@ impl<'a> Adding<'a> {
         let nodes = self.nodes.iter().map(|n| text(&n["ID"]).to_owned()).collect();
         probe::SwarmRequirements {
             clock: now + self.clock_offset,
-            machine: std::env::consts::ARCH,
+            machine: self.program.as_ref().map(|program| program.machine),
             nodes,
             leave_other: self.leave_other,
         }
@@ -233,7 +293,13 @@ impl<'a> Adding<'a> {
         let one = |e: String| vec![e];
         let mut session = SshSession::open(&target.login, &self.sockets, number).await.map_err(one)?;
         let report = session.run(&probe::script(&self.manager_ports())).await.map_err(one)?;
-        let (facts, swarm) = (probe::parse(&report), self.swarm());
+        let facts = probe::parse(&report);
+        let mut swarm = self.swarm();
+        let founding = if number == 0 { self.new } else { None };
+        if let (Some(NewSwarm { is_begun: true, .. }), probe::Membership::Node(id)) = (founding, &facts.membership) {
+            // An earlier run has created this swarm. A locked manager has no ID.
+            swarm.nodes.extend((!id.is_empty()).then(|| id.clone()));
+        }
         let mut problems = facts.problems(&swarm);
         if !facts.blocked.is_empty() && public(&target.name).is_some() && !self.has_public_managers() {
             let command = "skep swarm renew --advertise-addr PUBLIC-ADDRESS";
@@ -247,9 +313,17 @@ impl<'a> Adding<'a> {
         if facts.rights == probe::Rights::Sudo {
             session.use_sudo();
         }
-        let steps = remaining(&facts, &swarm, self.from_docker);
+        let last = if founding.is_some() { JoinStep::Create } else { JoinStep::Join };
+        let steps = remaining(&facts, &swarm, self.from_docker, last);
         if self.dry_run {
+            if founding.is_some() {
+                // The other hosts are checked against this swarm, if it exists.
+                *node = facts.member(&swarm).map(str::to_owned);
+            }
             return Ok(HostOutcome::Planned(steps.into_iter().map(JoinStep::name).collect()));
+        }
+        if founding.is_none() && !self.has_swarm() {
+            return Err(vec!["not changed, because the first host has not created the swarm".to_owned()]);
         }
         for step in &steps {
             if self.stop.get() {
@@ -258,9 +332,18 @@ impl<'a> Adding<'a> {
             if self.is_watched {
                 warn(&format!("{}: {} ...", target.name, step.name()));
             }
-            self.run(*step, target, &session, facts.installed.is_some())
+            self.run(*step, number, target, &session, facts.installed.is_some())
                 .await
                 .map_err(|e| vec![format!("{}: {e}", step.name())])?;
+        }
+        let mut summary = facts.summary();
+        if founding.is_some() && facts.rights == probe::Rights::Sudo {
+            let user = &facts.user;
+            session
+                .run(JOIN_GROUP)
+                .await
+                .map_err(|e| vec![format!("add user {user} to the group of the daemon's socket: {e}")])?;
+            summary += &format!("; user {user} may use its daemon");
         }
         let id = match facts.member(&swarm) {
             Some(id) => id.to_owned(),
@@ -268,26 +351,41 @@ impl<'a> Adding<'a> {
         };
         let (found, labeled) = self.finish(&id, target).await.map_err(one)?;
         *node = Some(id);
-        if !steps.contains(&JoinStep::Join) {
+        if !steps.contains(&last) {
             if steps.contains(&JoinStep::Migrate) {
                 return Ok(HostOutcome::Changed("migrated from Docker".to_owned()));
             }
-            return member_outcome(&found, self.role, labeled).map_err(one);
+            let desired = if founding.is_some() { Some("manager") } else { self.role };
+            return member_outcome(&found, desired, labeled).map_err(one);
         }
-        Ok(HostOutcome::Changed(format!("joined as {} ({})", text(&found["Spec"]["Role"]), facts.summary())))
+        let action = if founding.is_some() { "created the swarm" } else { "joined" };
+        Ok(HostOutcome::Changed(format!("{action} as {} ({summary})", text(&found["Spec"]["Role"]))))
     }
 
-    async fn run(&self, step: JoinStep, target: &TargetHost, session: &SshSession, is_installed: bool) -> Result<(), String> {
+    async fn run(
+        &self,
+        step: JoinStep,
+        number: usize,
+        target: &TargetHost,
+        session: &SshSession,
+        is_installed: bool,
+    ) -> Result<(), String> {
         match step {
             JoinStep::Install if is_installed => session.run(&format!("skep install < /dev/null && {ANSWERS}")).await.map(drop),
-            JoinStep::Install => self.program.install(session, "").await,
+            JoinStep::Install => self.program.as_ref().ok_or(NO_PACKAGE)?.install(session, "").await,
             JoinStep::Leave => {
                 let left = session.client().call("POST", "/swarm/leave?force=1", None).await;
                 left.map(drop).map_err(|e| e.to_string())
             }
             JoinStep::Migrate => session.run("skep import docker --yes --replace < /dev/null").await.map(drop),
+            JoinStep::Create => {
+                let host = session.client();
+                self.new.ok_or("the swarm exists")?.create(&host, target, self.advertise).await?;
+                await_ready(&host, &node_id(&host).await?).await
+            }
             JoinStep::Join => {
-                let _turn = self.joins.acquire().await.map_err(|e| e.to_string())?;
+                let role = self.role(number);
+                let _turn = if role == "manager" { self.manager_joins.acquire().await.ok() } else { None };
                 let host = session.client();
                 // Behind the one-to-one NAT of a cloud, the host does not know its public address.
                 let is_direct = target.login.port().is_none() && public(&target.name).is_some();
@@ -295,30 +393,16 @@ impl<'a> Adding<'a> {
                 let advertise = if is_public { &target.name } else { self.advertise };
                 with_leader(READY_LIMIT, async || {
                     // A failed attempt can use up the token.
-                    let token = join_token(self.app, self.role.unwrap_or("worker"), TOKEN_LIFETIME, 1).await?;
+                    let token = join_token(self.app, role, TOKEN_LIFETIME, 1).await?;
                     let body = json!({
                         "ListenAddr": "0.0.0.0:2377", "AdvertiseAddr": advertise, "RemoteAddrs": self.managers, "JoinToken": token,
                     });
                     host.call("POST", "/swarm/join", Some(&body)).await.map_err(|e| e.to_string())
                 })
                 .await?;
-                self.await_ready(&node_id(&host).await?).await
+                await_ready(self.app.client().await.map_err(|e| e.message)?, &node_id(&host).await?).await
             }
         }
-    }
-
-    async fn await_ready(&self, id: &str) -> Result<(), String> {
-        let path = format!("/nodes/{}", escape(id));
-        let is_ready = async || {
-            let node = self.client.call("GET", &path, None).await.map_err(|e| e.to_string())?;
-            let state = text(&node["Status"]["State"]).to_owned();
-            if state == "ready" {
-                Ok(())
-            } else {
-                Err(format!("the node joined, but it is {state}; see its log: journalctl -u skep"))
-            }
-        };
-        wait_until(READY_LIMIT, is_ready).await
     }
 
     /// Sets the labels and records the login. Returns the node, and whether its labels have changed.
@@ -334,10 +418,26 @@ impl<'a> Adding<'a> {
             }
             Ok(desired.as_object().is_some_and(|labels| labels.iter().any(|(key, value)| before.get(key) != Some(value))))
         };
-        let found = with_leader(READY_LIMIT, async || update_spec(self.client, id, &add).await.map_err(|e| e.message)).await?;
+        let client = self.app.client().await.map_err(|e| e.message)?;
+        let found = with_leader(READY_LIMIT, async || update_spec(client, id, &add).await.map_err(|e| e.message)).await?;
         Logins::load(self.app).set(id, Some(target.text()))?;
         Ok(found)
     }
+}
+
+/// Waits until a manager reports a node as ready.
+async fn await_ready(manager: &Client, id: &str) -> Result<(), String> {
+    let path = format!("/nodes/{}", escape(id));
+    let is_ready = async || {
+        let node = manager.call("GET", &path, None).await.map_err(|e| e.to_string())?;
+        let state = text(&node["Status"]["State"]).to_owned();
+        if state == "ready" {
+            Ok(())
+        } else {
+            Err(format!("the node joined, but it is {state}; see its log: journalctl -u skep"))
+        }
+    };
+    wait_until(READY_LIMIT, is_ready).await
 }
 
 /// Returns the node ID of a daemon.
@@ -360,15 +460,16 @@ mod tests {
 
     #[test]
     fn only_missing_steps_remain() {
-        let swarm = probe::SwarmRequirements { clock: 0, machine: "x86_64", nodes: vec!["a".to_owned()], leave_other: true };
-        let steps = |report: &str| remaining(&probe::parse(report), &swarm, false);
+        let swarm =
+            probe::SwarmRequirements { clock: 0, machine: Some("x86_64"), nodes: vec!["a".to_owned()], leave_other: true };
+        let steps = |report: &str| remaining(&probe::parse(report), &swarm, false, JoinStep::Join);
         assert_eq!(steps("rights root"), [JoinStep::Install, JoinStep::Join]);
         assert_eq!(steps("installed skep\nswarm "), [JoinStep::Install, JoinStep::Join]);
         assert_eq!(steps("installed skep\nswarm inactive "), [JoinStep::Join]);
         assert_eq!(steps("installed skep\nswarm active a\ndocker running"), []);
         assert_eq!(steps("installed skep\nswarm active b"), [JoinStep::Leave, JoinStep::Join]);
         assert_eq!(
-            remaining(&probe::parse("docker running"), &swarm, true),
+            remaining(&probe::parse("docker running"), &swarm, true, JoinStep::Join),
             [JoinStep::Install, JoinStep::Migrate, JoinStep::Join]
         );
     }

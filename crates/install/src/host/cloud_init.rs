@@ -5,7 +5,7 @@ use skep_cli::grammar::Matches;
 use skep_cli::output::print;
 
 use super::add::join_token;
-use super::program::OwnBinary;
+use super::program::ServerBinary;
 use super::text;
 
 /// Lifetime of the token in nanoseconds, unless the user chooses another one.
@@ -64,7 +64,7 @@ pub(super) async fn cloud_init(app: &App, matches: &Matches) -> Result<u8, Failu
     let nodes = app.client().await?.call("GET", "/nodes", None).await?;
     let managers = nodes.as_array().into_iter().flatten().map(|node| &node["ManagerStatus"]);
     let managers: Vec<&str> = managers.filter(|m| m["Reachability"] == "reachable").map(|m| text(&m["Addr"])).collect();
-    let program = OwnBinary::running()?;
+    let program = ServerBinary::required(matches).await?;
     let token = join_token(app, role, lifetime, uses).await?;
     print(&user_data(&token, &managers, matches.text_or_empty("url"), program.digest()))?;
     Ok(0)

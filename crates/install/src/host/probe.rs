@@ -3,6 +3,8 @@
 
 use skep_units::text::brief;
 
+use super::program::NO_PACKAGE;
+
 /// The script that reports the state of a host.
 const SCRIPT: &str = include_str!("probe.sh");
 /// Oldest kernel that the daemon supports.
@@ -50,7 +52,7 @@ pub(super) struct ProbeFacts {
     sudo: String,
     /// The first line of a login script's output, which precedes the report.
     greeting: Option<String>,
-    user: String,
+    pub(super) user: String,
     system: String,
     kernel: String,
     machine: String,
@@ -77,8 +79,8 @@ pub(super) struct ProbeFacts {
 pub(super) struct SwarmRequirements {
     /// Unix time of the manager in seconds.
     pub(super) clock: i64,
-    /// Architecture of the binary that is copied to hosts.
-    pub(super) machine: &'static str,
+    /// Architecture of the binary that is copied to hosts. `None` if there is no such binary.
+    pub(super) machine: Option<&'static str>,
     /// IDs of all nodes.
     pub(super) nodes: Vec<String>,
     /// True if hosts may leave another swarm to join this one.
@@ -226,11 +228,14 @@ impl ProbeFacts {
         if major_minor(&self.kernel).is_some_and(|found| found < MIN_KERNEL) {
             problems.push(format!("kernel {} is too old: Skep needs {}.{} or newer", self.kernel, MIN_KERNEL.0, MIN_KERNEL.1));
         }
-        if self.machine != swarm.machine && self.installed.is_none() {
-            problems.push(format!(
-                "its architecture is {}, but this binary is for {}: install Skep for {0} there first",
-                self.machine, swarm.machine
-            ));
+        match swarm.machine {
+            _ if self.installed.is_some() => {}
+            None => problems.push(format!("it lacks Skep for {}, and {NO_PACKAGE}", self.machine)),
+            Some(machine) if machine != self.machine => problems.push(format!(
+                "its architecture is {}, but this binary is for {machine}: install Skep for {0} there first, or name its archive with --package",
+                self.machine
+            )),
+            Some(_) => {}
         }
         if !self.lacks.is_empty() {
             problems.push(format!("the kernel lacks modules: {}", self.lacks.join(", ")));
@@ -257,7 +262,7 @@ mod tests {
                            cpus 8\nmemory 32780000\nfree 9000000\nclock 100000\nlistens 0016\n";
 
     fn swarm() -> SwarmRequirements {
-        SwarmRequirements { clock: 100_000, machine: "x86_64", nodes: vec!["a".to_owned()], leave_other: false }
+        SwarmRequirements { clock: 100_000, machine: Some("x86_64"), nodes: vec!["a".to_owned()], leave_other: false }
     }
 
     fn problems(changes: &str) -> Vec<String> {
@@ -291,6 +296,13 @@ mod tests {
             assert!(problem.contains(words), "{problem} lacks {words}");
         }
         assert_eq!(found.len(), 8, "{found:?}");
+    }
+
+    #[test]
+    fn only_hosts_without_skep_need_a_package() {
+        let swarm = SwarmRequirements { machine: None, ..swarm() };
+        assert!(parse(HEALTHY).problems(&swarm).concat().ends_with("with --package"));
+        assert!(parse(&format!("{HEALTHY}installed skep")).problems(&swarm).is_empty());
     }
 
     #[test]

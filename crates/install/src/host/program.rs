@@ -1,19 +1,30 @@
-//! The `skep` binary: reads the running one and copies it to hosts.
+//! The `skep` binary for servers: takes the running one or that of a package, and copies it to hosts.
 
 use std::cell::OnceCell;
-use std::io::Read;
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
+use skep_cli::grammar::Matches;
 
+use super::package;
 use super::session::SshSession;
 
-/// The binary that this process runs.
+/// The flags that select a package.
+pub(super) const PACKAGE: &str = "
+    --package string File or address of Skep for the hosts: skep-VERSION-linux-ARCH.tar.xz, or the binary (default this program)
+    --sha256 string Digest of the package (default from the file SHA256SUMS beside it)";
+
+/// Explains why there is no binary.
+pub(super) const NO_PACKAGE: &str = "this program does not run on Linux: name the archive for the hosts with --package";
+
+/// The binary that hosts get.
 #[derive(Debug)]
-pub(super) struct OwnBinary {
+pub(super) struct ServerBinary {
     bytes: Bytes,
     /// Computed when it is first needed: hosts that are already set up do not need it.
     digest: OnceCell<String>,
+    /// Its architecture, as `uname -m` prints it.
+    pub(super) machine: &'static str,
 }
 
 /// Writes the binary from standard input to a temporary file, and checks that it is complete and runs on the host.
@@ -42,13 +53,28 @@ pub(super) const ANSWERS: &str = r#"if ! skep -H unix:///run/skep/docker.sock pi
 fi
 "#;
 
-impl OwnBinary {
+impl ServerBinary {
+    /// Returns the binary of `--package`, or else the running one. `None` if that is not for Linux.
+    pub(super) async fn chosen(matches: &Matches) -> Result<Option<Self>, String> {
+        let Some(source) = matches.text("package") else {
+            if matches.given("sha256") {
+                return Err("--sha256 needs --package".to_owned());
+            }
+            return cfg!(target_os = "linux").then(Self::running).transpose();
+        };
+        let (bytes, machine) = package::load(source, matches.text("sha256")).await?;
+        Ok(Some(Self { bytes: bytes.into(), digest: OnceCell::new(), machine }))
+    }
+
+    /// Like [`ServerBinary::chosen`], for commands that always need a binary.
+    pub(super) async fn required(matches: &Matches) -> Result<Self, String> {
+        Self::chosen(matches).await?.ok_or_else(|| NO_PACKAGE.to_owned())
+    }
+
     /// Reads the running binary, also if its file has been replaced or removed.
-    pub(super) fn running() -> Result<Self, String> {
-        let fail = |e: std::io::Error| format!("read the running binary: {e}");
-        let mut bytes = Vec::new();
-        std::fs::File::open("/proc/self/exe").and_then(|mut file| file.read_to_end(&mut bytes)).map_err(fail)?;
-        Ok(Self { bytes: bytes.into(), digest: OnceCell::new() })
+    fn running() -> Result<Self, String> {
+        let bytes = std::fs::read("/proc/self/exe").map_err(|e| format!("read the running binary: {e}"))?;
+        Ok(Self { bytes: bytes.into(), digest: OnceCell::new(), machine: std::env::consts::ARCH })
     }
 
     /// Returns the SHA-256 digest in hexadecimal.
@@ -70,7 +96,7 @@ mod tests {
 
     #[test]
     fn running_binary_is_read_with_its_digest() {
-        let program = OwnBinary::running().unwrap();
+        let program = ServerBinary::running().unwrap();
         assert!(program.bytes.starts_with(b"\x7fELF") && program.digest().len() == 64);
     }
 }

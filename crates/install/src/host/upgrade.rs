@@ -1,19 +1,18 @@
-//! `host upgrade`: installs the running binary on all hosts, one after the other. Each host must work before the next one is
+//! `host upgrade`: installs this release on all hosts, one after the other. Each host must work before the next one is
 //! upgraded. Otherwise its previous binary is restored, and the upgrade stops.
 
 use std::cell::Cell;
-use std::env::consts::ARCH;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use skep_cli::app::{App, BUILD, Failure};
+use skep_cli::app::{App, Failure};
 use skep_cli::commands::node::volumes::{Policy, may_drain};
 use skep_cli::grammar::Matches;
 use skep_cli::output::{print, warn};
 use skep_types::migrations::{is_outdated_version, outdated_notice};
 
 use super::member::{self, Members};
-use super::program::OwnBinary;
+use super::program::ServerBinary;
 use super::reboot::reboot;
 use super::session::SshSession;
 use super::{finish_steps, text, wait_until};
@@ -22,6 +21,20 @@ use super::{finish_steps, text, wait_until};
 const GATE_LIMIT: Duration = Duration::from_secs(60);
 /// Keeps the previous binary. The link costs no space.
 const KEEP: &str = "ln -f \"$(command -v skep)\" \"$dir/skep.before\"\n";
+/// Refuses another release: the checks before the upgrade know only which releases work beside this one.
+const SAME_RELEASE: &str = concat!(
+    "release=",
+    env!("CARGO_PKG_VERSION"),
+    r#"
+if ! "$new" --version | grep -qF "skep version $release,"; then
+    echo "the package is not Skep $release: use the client of its release" >&2
+    exit 1
+fi
+"#
+);
+/// Prints commit and time of the installed binary.
+const INSTALLED_BUILD: &str =
+    "skep -H unix:///run/skep/docker.sock version --format '{{.Client.GitCommit}} {{.Client.BuildTime}}'";
 /// Removes the previous binary.
 const DISCARD: &str = "rm -f /usr/local/bin/skep.before";
 /// Installs the previous binary again and prints `restored`. Prints nothing if the new one was not installed.
@@ -42,9 +55,9 @@ fn order(nodes: &[Value]) -> Vec<&Value> {
     sorted
 }
 
-/// True if the node's processor runs this binary.
-fn runs_here(node: &Value) -> bool {
-    node["Description"]["Platform"]["Architecture"] == ARCH
+/// True if the node's processor runs a binary for this architecture.
+fn has_architecture(node: &Value, machine: &str) -> bool {
+    node["Description"]["Platform"]["Architecture"] == machine
 }
 
 /// Returns the reason why the upgrade cannot begin or continue with a node: the swarm would lose its quorum.
@@ -81,6 +94,7 @@ fn lost(before: &[Value], after: &[Value]) -> Vec<String> {
 }
 
 pub(super) async fn upgrade(app: &App, matches: &Matches) -> Result<u8, Failure> {
+    let program = ServerBinary::required(matches).await?;
     let members = Members::load(app).await?;
     let chosen: Vec<Value> = if matches.args().is_empty() {
         members.nodes.clone()
@@ -92,12 +106,14 @@ pub(super) async fn upgrade(app: &App, matches: &Matches) -> Result<u8, Failure>
         let (name, state) = (member::name(node), text(&node["Status"]["State"]));
         return Err(Failure::new(format!("{name} is {state}: start it, or name the hosts to upgrade")));
     }
-    let (chosen, others): (Vec<Value>, Vec<Value>) = chosen.into_iter().partition(runs_here);
+    let (chosen, others): (Vec<Value>, Vec<Value>) =
+        chosen.into_iter().partition(|node| has_architecture(node, program.machine));
     if !others.is_empty() {
         let names: Vec<&str> = others.iter().map(member::name).collect();
         let text = format!(
-            "{}: not upgraded, because this binary is for {ARCH} processors: install the binary or package for their architecture there",
-            names.join(", ")
+            "{}: not upgraded, because this binary is for {} processors: install the binary or package for their architecture there",
+            names.join(", "),
+            program.machine
         );
         if !matches.args().is_empty() {
             return Err(Failure::new(text));
@@ -117,7 +133,7 @@ pub(super) async fn upgrade(app: &App, matches: &Matches) -> Result<u8, Failure>
     if with_reboot && !may_drain(app, policy, &chosen.iter().collect::<Vec<_>>(), true).await? {
         return Ok(1);
     }
-    let (program, stop) = (OwnBinary::running()?, Cell::new(false));
+    let stop = Cell::new(false);
     let all = async {
         for (done, node) in order(&chosen).into_iter().enumerate() {
             let name = member::name(node);
@@ -139,7 +155,7 @@ pub(super) async fn upgrade(app: &App, matches: &Matches) -> Result<u8, Failure>
 }
 
 /// Upgrades one host and returns the result.
-async fn host(members: &Members<'_>, program: &OwnBinary, node: &Value) -> Result<&'static str, String> {
+async fn host(members: &Members<'_>, program: &ServerBinary, node: &Value) -> Result<&'static str, String> {
     let nodes = members.client.call("GET", "/nodes", None).await.map_err(|e| e.to_string())?;
     if let Some(risk) = quorum_risk(nodes.as_array().map(Vec::as_slice).unwrap_or_default(), node) {
         return Err(risk);
@@ -156,7 +172,7 @@ async fn host(members: &Members<'_>, program: &OwnBinary, node: &Value) -> Resul
     let before = containers(&session, "/containers/json").await?;
     // An interrupted upgrade may have left an older binary.
     session.run(DISCARD).await?;
-    let result = match program.install(&session, KEEP).await {
+    let result = match program.install(&session, &[SAME_RELEASE, KEEP].concat()).await {
         Ok(()) => gate(members, node, &session, &before).await,
         failed => failed,
     };
@@ -195,8 +211,8 @@ async fn containers(session: &SshSession, path: &str) -> Result<Vec<Value>, Stri
 async fn gate(members: &Members<'_>, node: &Value, session: &SshSession, before: &[Value]) -> Result<(), String> {
     let is_healthy = async || {
         let version = session.client().call("GET", "/version", None).await.map_err(|e| e.to_string())?;
-        let build = BUILD.get().copied().unwrap_or_default();
-        if version["GitCommit"] != build.commit || version["BuildTime"] != build.time {
+        let running = format!("{} {}", text(&version["GitCommit"]), text(&version["BuildTime"]));
+        if running.trim() != session.run(INSTALLED_BUILD).await?.trim() {
             return Err("the daemon still runs the previous version".to_owned());
         }
         let current = members.refresh(node).await?;

@@ -25,7 +25,7 @@ curl -sS --retry 60 --retry-connrefused --retry-delay 1 --cacert ca.pem -o root.
 "#;
 
 /// A web application whose page comes from its database.
-const SHOP: &str = r#"
+pub(super) const SHOP: &str = r#"
 mkdir -p shop/web && cd shop
 cat > compose.yaml <<'END'
 services:
