@@ -159,10 +159,9 @@ impl PlaygroundHost {
             // The machine's own daemon.json must not affect the hosts.
             .arg("--config-file")
             .arg(config.run.join("daemon.json"))
-            // The keys of stacks must not reach the machine's SSH server.
-            .arg("--authorized-keys")
-            .arg(self.data_root(config).join("authorized_keys"))
             .args(&self.flags)
+            // The keys of stacks must not reach the machine's SSH server. Earlier releases would refuse the option.
+            .env("SKEP_AUTHORIZED_KEYS", self.data_root(config).join("authorized_keys"))
             // Images are loaded from archives, and there may be no registry.
             .env("DOCKER_SERVICE_PREFER_OFFLINE_IMAGE", "1");
         if config.swarm_sockets != SwarmSockets::Off {

@@ -112,13 +112,14 @@ impl HostKeys {
             ListenAddress::Tcp(_) | ListenAddress::Activated(_) => None,
         });
         let socket = socket.unwrap_or_else(|| config.exec_root.join("docker.sock"));
+        let file = config.authorized_keys.clone().or_else(|| std::env::var_os("SKEP_AUTHORIZED_KEYS").map(PathBuf::from));
         Ok(Self {
             store,
             objects,
             facts,
             build_rules: config.build_rules.clone(),
             directory: config.data_root.join("keys"),
-            file: Arc::new(AuthorizedKeys::new(config.authorized_keys.clone(), std::env::current_exe()?, socket)),
+            file: Arc::new(AuthorizedKeys::new(file, std::env::current_exe()?, socket)),
             opened: Mutex::default(),
         })
     }
