@@ -135,6 +135,7 @@ impl TestRun<'_> {
         match stage {
             Stage::Unit => {}
             Stage::EndToEnd => {
+                tools::check_space()?;
                 self.environment.push(("SKEP_BIN", program(self.workspace)?.into()));
                 for release in [previous::PREVIOUS, previous::FIRST] {
                     if packages::is_root() && tests.iter().any(|test| test.contains(release.tests)) {

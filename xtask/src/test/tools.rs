@@ -27,6 +27,21 @@ pub(super) fn provide_nextest() -> Result<(), String> {
     call(cargo().args(options)).map(drop)
 }
 
+/// Refuses a disk that daemons report as almost full, because tests of hosts would wait for "No problems" until their time limit.
+pub(super) fn check_space() -> Result<(), String> {
+    // `.config/isolate` creates the directories of tests there.
+    let dir = "/var/tmp";
+    let table = call(std::process::Command::new("df").args(["--block-size=1M", "--output=used,avail"]).arg(dir))?;
+    let numbers: Vec<u64> = table.split_whitespace().filter_map(|word| word.parse().ok()).collect();
+    let [used, free] = numbers[..] else { return Err(format!("read the free space of {dir}: df printed {table:?}")) };
+    // The limit of `skep_types::host::low_space`, with room for the files of the tests.
+    let needed = ((used + free) / 10).min(20 << 10) + 1024;
+    if free < needed && packages::is_root() {
+        return Err(format!("test hosts: {dir} has {free} MiB free, and needs {needed}: run cargo clean, or remove the cache"));
+    }
+    Ok(())
+}
+
 /// Installs packages and downloads clients. Returns the variables by which the tests find them.
 pub(super) fn provide(workspace: &Workspace, selection: &Selection<'_>) -> Result<Vec<(&'static str, OsString)>, String> {
     let _lock = cache::lock("tools")?;
