@@ -1,6 +1,8 @@
 //! Node liveness: the leader marks a node as down if no manager has received anything from it for a while, by default for
 //! [`SILENCE`]. A node whose connections still deliver data is only busy. Nodes are not blamed for delays of this process.
 //!
+//! A leader that only makes outgoing connections, for example after its address has changed, hears nothing. It hands over instead.
+//!
 //! A daemon that announces its stop gets [`RESTART`] to return if its containers keep running, and less time than usual if they do not.
 //!
 //! Time limits are those of a small swarm: the ages of messages are converted from the [`Pace`] of a larger one. There, only nodes that are
@@ -45,6 +47,10 @@ const BUSY: &str = "overloaded: it sends no heartbeats, but its connections are 
 const PAUSE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
 /// If a check is this late, the whole process was stopped, not only busy.
 const PAUSED: Duration = Duration::from_millis(1000);
+/// Min time between two transfers by a leader that hears no node. If no manager hears one, the second turn marks the nodes as down.
+const TRANSFER_INTERVAL: Duration = Duration::from_secs(30);
+/// Time for another manager to take over.
+const TRANSFER: Duration = Duration::from_secs(1);
 /// Max nodes in one transaction, which has room for 1.5 MiB. A node usually takes less than 3 KiB.
 const MAX_CHANGES: usize = 400;
 
@@ -258,6 +264,15 @@ impl<'a> LivenessView<'a> {
         changed
     }
 
+    /// True if the fault is probably that others cannot connect to this leader: a manager would be down although it stores the log, and
+    /// all other nodes are silent, too.
+    fn is_unreachable(&self, changed: &[Node], answers: impl Fn(u64) -> bool) -> bool {
+        let is_alive =
+            |node: &Node| node.description.stop.is_none() && node.manager.as_ref().is_some_and(|m| answers(m.raft_id));
+        changed.iter().any(|node| node.state == NodeState::Down && is_alive(node))
+            && self.store.nodes().all(|node| node.id == self.own || self.evidence(node).data >= RECENT)
+    }
+
     /// Returns the time until the next check: when the next node can become busy or down.
     fn pause(&self) -> Duration {
         let next = |n: &Arc<Node>| next_change(Self::condition(n)?, self.evidence(n), self.limit(n));
@@ -304,6 +319,16 @@ async fn write(shared: &Shared, checks: &Checks, now: Instant) -> Result<Vec<Nod
     }
 }
 
+/// Returns true if another manager has taken over.
+async fn hand_over(shared: &Arc<Shared>, pace: Pace, now: Instant) -> bool {
+    if lock(&shared.handed_over).is_some_and(|at| now < at + pace.stretch(TRANSFER_INTERVAL)) {
+        return false;
+    }
+    *lock(&shared.handed_over) = Some(now);
+    tracing::warn!("no node reaches this leader, although the other managers answer it: another one takes over");
+    shared.raft.hand_over(TRANSFER).await
+}
+
 pub(crate) async fn run(shared: &Arc<Shared>) {
     let mut watcher = shared.tables.follow();
     let mut last = Instant::now();
@@ -326,7 +351,13 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
             shared.heard.retain(|id| store.node(id).is_some());
             shared.data.retain(|id| store.node(id).is_some());
         }
-        if LivenessView::new(shared, &store, &checks, now).changes(shared.clock.now()).is_empty() {
+        let view = LivenessView::new(shared, &store, &checks, now);
+        let changed = view.changes(shared.clock.now());
+        if changed.is_empty() {
+            continue;
+        }
+        let answers = |id| shared.raft.members().iter().any(|m| m.peer.id == id && m.voter && m.reachable);
+        if view.is_unreachable(&changed, answers) && hand_over(shared, checks.pace, now).await {
             continue;
         }
         match write(shared, &checks, now).await {

@@ -152,6 +152,7 @@ impl Manager {
             membership: tokio::sync::Mutex::default(),
             started: Instant::now(),
             began: std::sync::Mutex::default(),
+            handed_over: std::sync::Mutex::default(),
             attached: watch::channel(false).0,
             sessions: LastHeard::default(),
             timers: Default::default(),

@@ -56,6 +56,8 @@ pub(crate) struct Shared {
     pub(crate) started: Instant,
     /// Start time of this manager's leadership.
     pub(crate) began: Mutex<Option<Instant>>,
+    /// The last time at which it gave up its leadership because no node reached it.
+    pub(crate) handed_over: Mutex<Option<Instant>>,
     /// Whether this manager is connected to the leader, or is the leader. Only then may it serve agents.
     pub(crate) attached: watch::Sender<bool>,
     /// Time of the last message from each agent with a session on this manager.

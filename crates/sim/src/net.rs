@@ -50,6 +50,8 @@ struct State {
     cut: BTreeSet<(usize, usize)>,
     /// The same for the packets of containers only. `None` if the agents send no probes, which would take most of a simulation's time.
     data_cut: Option<BTreeSet<(usize, usize)>>,
+    /// A host that only makes outgoing connections, like one whose address has changed.
+    closed: Option<usize>,
     /// Minimum and maximum latency in milliseconds.
     delay: (u64, u64),
     /// Lost messages per thousand.
@@ -62,8 +64,16 @@ struct State {
 
 impl Net {
     pub(crate) fn new(rng: Rng, hosts: usize) -> Self {
-        let state =
-            State { rng, cut: BTreeSet::new(), data_cut: None, delay: (0, 1), loss: 0, double: 0, held: vec![0; hosts] };
+        let state = State {
+            rng,
+            cut: BTreeSet::new(),
+            data_cut: None,
+            closed: None,
+            delay: (0, 1),
+            loss: 0,
+            double: 0,
+            held: vec![0; hosts],
+        };
         Self { state: Mutex::new(state) }
     }
 
@@ -78,6 +88,10 @@ impl Net {
         } else {
             s.cut.remove(&(from, to));
         }
+    }
+
+    pub(crate) fn close(&self, host: usize) {
+        self.lock().closed = Some(host);
     }
 
     pub(crate) fn enable_probes(&self) {
@@ -110,6 +124,7 @@ impl Net {
     pub(crate) fn repair(&self) {
         let mut s = self.lock();
         s.cut.clear();
+        s.closed = None;
         s.data_cut.iter_mut().for_each(BTreeSet::clear);
         s.held.fill(0);
         (s.delay, s.loss, s.double) = ((0, 1), 0, 0);
@@ -184,9 +199,10 @@ impl Outlet {
         self.world.hosts[self.host].incarnation() != self.incarnation
     }
 
-    /// Whether neither side has restarted.
+    /// Whether neither side has restarted, and the target accepts the connection.
     fn both_live(&self, target: (usize, u64)) -> bool {
-        !self.is_over() && self.world.hosts[target.0].incarnation() == target.1
+        let is_closed = target.0 != self.host && self.world.net.lock().closed == Some(target.0);
+        !is_closed && !self.is_over() && self.world.hosts[target.0].incarnation() == target.1
     }
 
     async fn pass(&self, from: usize, to: usize, target: (usize, u64)) -> bool {

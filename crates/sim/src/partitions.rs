@@ -11,7 +11,7 @@ use skep_options::encryption::ENCRYPTION;
 use skep_state::Store;
 use skep_types::TaskId;
 use skep_types::control::ControlRequest;
-use skep_types::object::TaskState;
+use skep_types::object::{NodeState, TaskState};
 use skep_types::spec::{PortConfig, Protocol, PublishMode, ServiceMode, ServiceSpec};
 use skep_types::sync::lock;
 use skep_types::underlay::{FloatingClaim, HostNetwork, Probe, ProbeRound, TunnelStage};
@@ -145,6 +145,25 @@ async fn partition(world: &Arc<World>, rng: &mut Rng) -> Result<(), String> {
     expect("reported hosts after the fault", troubled(world)?, BTreeSet::new())
 }
 
+/// Lets no host connect to the leader, which still reaches all of them.
+async fn close_leader(world: &World) -> Result<(), String> {
+    let leader = || world.hosts.iter().position(|host| host.manager().is_some_and(|manager| manager.is_leading()));
+    let closed = leader().ok_or("there is no leader")?;
+    let of_others = || Ok::<_, String>(BTreeSet::from_iter(tasks(world)?.into_iter().filter(|task| task.1 != closed)));
+    let before = of_others()?;
+    world.net.close(closed);
+    sleep(AVOIDED).await;
+    expect("the closed host leads", leader() == Some(closed), false)?;
+    sleep(SETTLED).await;
+    let down: BTreeSet<usize> =
+        store(world)?.nodes().filter(|node| node.state == NodeState::Down).filter_map(|node| world.host_of(node.id)).collect();
+    expect("other hosts that are down", &down - &BTreeSet::from([closed]), BTreeSet::new())?;
+    expect("stopped tasks of other hosts", before.difference(&of_others()?).count(), 0)?;
+    world.net.repair();
+    sleep(SETTLED).await;
+    Ok(())
+}
+
 /// Changes the setting, and checks for some time that the hosts are at most one stage apart. Returns the last stage.
 async fn encrypt(world: &World, setting: &str) -> Result<TunnelStage, String> {
     let cluster = store(world)?.cluster().cloned().ok_or("there is no swarm")?;
@@ -187,6 +206,7 @@ async fn scenario(world: &Arc<World>, size: Size, mut rng: Rng) -> Result<(), St
     for _ in 0..3 {
         partition(world, &mut rng).await?;
     }
+    close_leader(world).await?;
     world.net.drop_data(0, HOSTS - 1);
     expect("stage while a path is closed", encrypt(world, "always").await?, TunnelStage::Prepared)?;
     world.net.repair();
