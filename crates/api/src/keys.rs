@@ -200,10 +200,7 @@ async fn removal(app: &ApiState, key: &StackKey) {
 
 /// Turns the connection into one with the rights of a key. The forced command of the SSH server calls this.
 pub(crate) async fn connect(State(app): State<ApiState>, Path(id): Path<String>, mut request: Request) -> Handled {
-    let hijack = Hijack::new(&mut request);
-    if !hijack.is_upgrade() {
-        return Err(ApiError::invalid("a key requires a connection upgrade (headers Connection: Upgrade, Upgrade: tcp)"));
-    }
+    let hijack = Hijack::for_tunnel(&mut request)?;
     let key = find(&app, &id).await?;
     if key.used_at.is_none_or(|at| clock::now().since(at) >= USE_INTERVAL) {
         change(&app, KeyRequest::Use(id)).await?;

@@ -179,6 +179,12 @@ impl KeyBackend {
         Rules::new(&self.key, &tables, stack).and_then(|mut rules| check(&mut rules)).map_err(denied)
     }
 
+    /// Checks that the key may read a stack. Clients do so several times a second during a deploy, so it loads few tables.
+    async fn check_read(&self, stack: &str) -> ApiResult<()> {
+        self.check_stack(stack)?;
+        rules::check_confined(&self.key, &self.services(ControlRequest::ListServices).await?, stack).map_err(denied)
+    }
+
     /// Checks a volume that the key fills or removes. Returns its stack.
     pub(super) async fn check_volume<'a>(&self, name: &'a str) -> ApiResult<&'a str> {
         let stack = stack_in(&self.key, name);
@@ -325,7 +331,7 @@ impl SwarmBackend for KeyBackend {
             }
             Request::GetStackHistory { stack }
             | Request::Deploy { stack, request: DeployRequest::Get | DeployRequest::Cancel } => {
-                self.check(&stack, |_| Ok(())).await?;
+                self.check_read(&stack).await?;
                 self.swarm.call(request).await
             }
             Request::Deploy { stack, request: DeployRequest::Start(order) } => self.start(stack, order).await,
@@ -364,7 +370,7 @@ impl SwarmBackend for KeyBackend {
     }
 
     async fn stack_versions(&self, name: &str, older: Vec<StackChange>) -> ApiResult<Stack> {
-        self.check(name, |_| Ok(())).await?;
+        self.check_read(name).await?;
         self.swarm.stack_versions(name, older).await
     }
 

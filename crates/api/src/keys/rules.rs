@@ -56,6 +56,14 @@ fn is_open_preview(key: &StackKey, spec: &ServiceSpec) -> bool {
     key.is_for_previews && spec.labels.contains_key(STACK_LABEL) && !spec.labels.contains_key(CONFINED_LABEL)
 }
 
+/// Refuses a preview with such a service.
+pub(super) fn check_confined(key: &StackKey, services: &[Arc<Service>], stack: &str) -> Checked {
+    if services.iter().any(|service| stack_of(&service.spec.labels) == stack && is_open_preview(key, &service.spec)) {
+        return Err(format!("this key cannot use the preview {stack}: an administrator has deployed it with --with-external"));
+    }
+    Ok(())
+}
+
 /// True for a service of a key.
 pub(super) fn owns(key: &StackKey, spec: &ServiceSpec) -> bool {
     key.own(stack_of(&spec.labels)).is_some() && !is_open_preview(key, spec)
@@ -107,6 +115,8 @@ pub(super) struct Rules<'a> {
     middlewares: Middlewares,
     /// The needs of each service of the stack.
     deployed: Vec<BTreeSet<Need>>,
+    /// The needs of its earlier specs. Another stack may have taken them since.
+    earlier: Vec<BTreeSet<Need>>,
     /// The needs of all other services, with their stacks.
     others: OnceCell<Vec<(&'a str, Need)>>,
 }
@@ -119,15 +129,18 @@ impl<'a> Rules<'a> {
         // A job of `service run` must not keep a right that the administrator has taken from its service.
         let of_stack =
             tables.services.iter().filter(|service| service.spec.labels.get(STACK_LABEL).is_some_and(|name| name == stack));
-        let of_stack = Vec::from_iter(of_stack.map(|service| &service.spec));
-        if of_stack.iter().any(|spec| is_open_preview(key, spec)) {
-            return Err(format!(
-                "this key cannot use the preview {stack}: an administrator has deployed it with --with-external"
-            ));
-        }
-        let earlier = tables.earlier.iter().filter(|_spec| own == OwnStack::Main);
-        let deployed = of_stack.into_iter().chain(earlier).map(|spec| needs::of(spec, &middlewares)).collect();
-        Ok(Self { key, tables, stack, own, middlewares, deployed, others: OnceCell::new() })
+        check_confined(key, &tables.services, stack)?;
+        let deployed = of_stack.map(|service| needs::of(&service.spec, &middlewares)).collect();
+        let of_earlier = |spec: &ServiceSpec| {
+            let mut needs = needs::of(spec, &middlewares);
+            // A new secret with the same name is another one.
+            for file in spec.task.container.files.iter().filter(|file| tables.files.iter().all(|stored| stored.id != file.id)) {
+                needs.remove(&Need::File(file.kind, file.name.clone()));
+            }
+            needs
+        };
+        let earlier = tables.earlier.iter().filter(|_spec| own == OwnStack::Main).map(of_earlier).collect();
+        Ok(Self { key, tables, stack, own, middlewares, deployed, earlier, others: OnceCell::new() })
     }
 
     /// Reads Traefik's labels as they will be after the deploy of these services.
@@ -198,7 +211,9 @@ impl<'a> Rules<'a> {
     fn is_own_host(&self, host: &str) -> bool {
         let is = |need: &Need, host: &str| matches!(need, Need::HostName(name) if name.host == host);
         let is_given = match self.own {
-            OwnStack::Main => self.key.has_host(host) || self.deployed.iter().flatten().any(|need| is(need, host)),
+            OwnStack::Main => {
+                self.key.has_host(host) || self.deployed.iter().chain(&self.earlier).flatten().any(|need| is(need, host))
+            }
             OwnStack::Preview(name) => host
                 .strip_prefix(name)
                 .and_then(|rest| rest.strip_prefix('.'))
@@ -206,6 +221,24 @@ impl<'a> Rules<'a> {
         };
         // A longer path would take the visitors of another owner.
         is_given && !self.others().iter().any(|(_, need)| is(need, host))
+    }
+
+    /// True if another stack has the same volume or name.
+    fn is_taken(&self, need: &Need) -> bool {
+        match need {
+            Need::HostName(own) => {
+                self.others().iter().any(|(_, other)| matches!(other, Need::HostName(name) if name.host == own.host))
+            }
+            Need::Volume(_) | Need::Alias(..) | Need::Middleware(_) => self.others().iter().any(|(_, other)| other == need),
+            Need::Service(name) => self.foreign_services().any(|spec| spec.name == *name),
+            _ => false,
+        }
+    }
+
+    /// True if the stack has something, or has had it and no other stack has it now.
+    fn is_kept(&self, need: &Need) -> bool {
+        let has = |services: &[BTreeSet<Need>]| services.iter().any(|service| service.contains(need));
+        has(&self.deployed) || (has(&self.earlier) && !self.is_taken(need))
     }
 
     /// True if the stack can get something that it does not have yet.
@@ -325,7 +358,7 @@ impl<'a> Rules<'a> {
     /// Checks a volume that a service is to mount.
     pub(super) fn check_mounted(&self, name: &str) -> Checked {
         let need = Need::Volume(name.to_owned());
-        if self.deployed.iter().any(|service| service.contains(&need)) { Ok(()) } else { self.check_volume(name) }
+        if self.is_kept(&need) { Ok(()) } else { self.check_volume(name) }
     }
 
     pub(super) fn check_volume(&self, name: &str) -> Checked {
@@ -350,13 +383,14 @@ impl<'a> Rules<'a> {
             let stored = self.tables.files.iter().find(|stored| stored.id == file.id);
             needs.extend(stored.map(|stored| Need::File(stored.spec.kind, stored.spec.name.clone())));
         }
-        let is_kept = |need: &Need| self.deployed.iter().any(|service| service.contains(need));
-        if let Some(need) = needs.iter().find(|need| !is_kept(need) && !self.is_free(need)) {
+        if let Some(need) = needs.iter().find(|need| !self.is_kept(need) && !self.is_free(need)) {
             return refuse(self.refusal(need));
         }
         // Together, the settings of two services can give more than each of them.
         needs.retain(|need| matches!(need, Need::Host { .. }));
-        if let Some(need) = needs.first().filter(|_first| !self.deployed.iter().any(|service| needs.is_subset(service))) {
+        if let Some(need) =
+            needs.first().filter(|_first| !self.deployed.iter().chain(&self.earlier).any(|service| needs.is_subset(service)))
+        {
             return refuse(self.refusal(need));
         }
         if !self.may_send_password(spec) {

@@ -155,6 +155,27 @@ fn key_keeps_what_its_stack_has_and_no_variation_of_it() {
 }
 
 #[test]
+fn earlier_rights_end_when_another_stack_takes_the_object() {
+    let host = |name: &str| json!({"Labels": {"skep.host": name, "skep.host.port": "80"}});
+    for (given, taken) in [(volume("old"), volume("old")), (host("shop.test/login"), host("shop.test"))] {
+        let mut swarm = Swarm::new();
+        swarm.tables.earlier.push(read("shop", &given).expect("a spec"));
+        assert_eq!(swarm.check("shop", &given), Ok(()));
+        swarm.deploy("wiki", &taken);
+        assert!(!swarm.allows("shop", &given), "{given}");
+    }
+    let secret = |id: u128| {
+        let file = json!({"Name": "a", "UID": "0", "GID": "0", "Mode": 256});
+        container(&json!({"Secrets": [{"SecretID": FileId(id).to_string(), "SecretName": "blog_file", "File": file}]}))
+    };
+    for (earlier, is_allowed) in [(101, true), (7, false)] {
+        let mut swarm = Swarm::new();
+        swarm.tables.earlier.push(read("shop", &secret(earlier)).expect("a spec"));
+        assert_eq!(swarm.allows("shop", &secret(101)), is_allowed);
+    }
+}
+
+#[test]
 fn ways_to_the_host_of_two_services_are_not_combined() {
     let mut swarm = Swarm::new();
     let with = |name: &str, capabilities: &[&str]| json!({"Name": name, "TaskTemplate": {"ContainerSpec": {"CapabilityAdd": capabilities}}});

@@ -105,11 +105,8 @@ async fn to_node(key: &KeyBackend, node: &str, request: Request) -> Handled {
 }
 
 fn serve(app: ApiState, mut request: Request, router: Router) -> Handled {
-    let hijack = Hijack::new(&mut request);
+    let hijack = Hijack::for_tunnel(&mut request)?;
     let client = ClientIdentity::of(&request);
-    if !hijack.is_upgrade() {
-        return Err(ApiError::invalid("a tunnel requires a connection upgrade (headers Connection: Upgrade, Upgrade: tcp)"));
-    }
     let (response, opening) = hijack.accept(true);
     tokio::spawn(async move {
         if let Some(connection) = opening.await {

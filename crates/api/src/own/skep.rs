@@ -237,10 +237,7 @@ async fn join(
     mut request: Request,
     far: impl Future<Output = ApiResult<impl AsyncRead + AsyncWrite + Send + 'static>>,
 ) -> Handled {
-    let hijack = Hijack::new(&mut request);
-    if !hijack.is_upgrade() {
-        return Err(ApiError::invalid("a tunnel requires a connection upgrade (headers Connection: Upgrade, Upgrade: tcp)"));
-    }
+    let hijack = Hijack::for_tunnel(&mut request)?;
     let far = far.await?;
     let (response, opening) = hijack.accept(true);
     tokio::spawn(async move {

@@ -54,6 +54,13 @@ impl Hijack {
         Self { upgrade, input: Body::empty(), has_multiplexed_type: version >= ApiVersion(1, 42) }
     }
 
+    /// Like [`Self::new`], for a connection that carries another protocol.
+    pub(crate) fn for_tunnel(request: &mut Request<Body>) -> Handled<Self> {
+        let refusal =
+            || ApiError::invalid("a tunnel requires a connection upgrade (headers Connection: Upgrade, Upgrade: tcp)");
+        Some(Self::new(request)).filter(Self::is_upgrade).ok_or_else(refusal)
+    }
+
     /// Uses the request body as the input of a client that did not request an upgrade.
     pub(crate) fn with_input(self, input: Body) -> Self {
         Self { input, ..self }
