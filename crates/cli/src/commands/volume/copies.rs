@@ -98,6 +98,9 @@ impl AllCopies {
             state => Err(format!("the node is {state}")),
         };
         let answers: Vec<_> = iter(&nodes).map(ask).buffered(PARALLEL).collect().await;
+        if let Some(Err(cause)) = answers.first().filter(|_first| answers.iter().all(Result::is_err)) {
+            return Err(Failure::new(format!("list the volumes of the swarm: no node has answered: {cause}")));
+        }
         // The list is useful without the records, too.
         let records = app.unversioned().get_as::<Vec<SwarmVolume>>("/skep/v1/swarm-volumes").await.unwrap_or_default();
         let records: BTreeMap<_, _> = records.into_iter().map(|record| (record.name.clone(), record)).collect();
