@@ -244,6 +244,19 @@ mod tests {
     }
 
     #[test]
+    #[cfg(unix)]
+    fn package_of_another_release_is_refused() {
+        let accepts = |release: &str| {
+            let script = format!("program() {{ echo 'skep version {release}, build 1'; }}; new=program\n{SAME_RELEASE}");
+            std::process::Command::new("sh").args(["-c", &script]).output().expect("a shell").status.success()
+        };
+        assert_eq!(
+            [env!("CARGO_PKG_VERSION"), "0.2.0", concat!(env!("CARGO_PKG_VERSION"), "1")].map(accepts),
+            [true, false, false]
+        );
+    }
+
+    #[test]
     fn workers_are_first_and_the_leader_is_last() {
         let nodes = [manager("a", "reachable", true), manager("b", "reachable", false), worker("c"), worker("d")];
         let names: Vec<&str> = order(&nodes).into_iter().map(member::name).collect();

@@ -11,6 +11,7 @@ use skep_compose::{Project, ServiceBuild, Stack};
 use skep_options::USERNS;
 use skep_own_api::volumes::{NodeVolume, RemainingVolumes};
 use skep_types::host_access::CONFINED_LABEL;
+use skep_types::volume::PREVIEW_LABEL;
 use skep_units::date::{Moment, parse, span, split};
 
 use super::branch::Branch;
@@ -26,8 +27,6 @@ use crate::response::typed;
 
 /// Compose file with changes for previews, beside the main file.
 const FILE: &str = "compose.preview.yaml";
-/// Label of a preview's volumes with the name of its stack. Each node deletes them on its own.
-const VOLUME: &str = "com.skep.preview";
 /// Lifetime without `--for`.
 const DEFAULT_LIFETIME: Duration = Duration::from_secs(3 * 24 * 3600);
 /// Max lifetime, which the managers check, too.
@@ -161,7 +160,7 @@ pub(super) fn add_labels(stack: &mut Stack, end: Moment) {
         for mount in body["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array_mut().into_iter().flatten() {
             // Only the stack's own volumes have its label.
             if let Some(labels) = mount.pointer_mut("/VolumeOptions/Labels").filter(|labels| labels[NAMESPACE].is_string()) {
-                labels[VOLUME] = json!(stack.name);
+                labels[PREVIEW_LABEL] = json!(stack.name);
             }
         }
     }
@@ -217,7 +216,7 @@ pub(super) fn check_ordinary(stack: &str, services: &[Value]) -> Result<(), Fail
 /// Lists the volumes that [`remove_volumes`] would remove, each as `volume NAME on NODE`.
 pub(super) async fn volumes(app: &App, stack: &str) -> Result<Vec<String>, Failure> {
     let nodes = app.client().await?.call("GET", "/nodes", None).await?;
-    let path = query("/skep/v1/volumes", &[("filters", &filter("label", &[&format!("{VOLUME}={stack}")]))]);
+    let path = query("/skep/v1/volumes", &[("filters", &filter("label", &[&format!("{PREVIEW_LABEL}={stack}")]))]);
     let list = async |node: &Value| {
         let name = text(&node["Description"]["Hostname"]);
         let remote = app.at_node(text(&node["ID"]));
@@ -332,7 +331,7 @@ mod tests {
             assert_eq!(body["Labels"][EXPIRES], "1970-01-01T00:00:01Z");
         }
         let mounts = &service["TaskTemplate"]["ContainerSpec"]["Mounts"];
-        assert_eq!(mounts[0]["VolumeOptions"]["Labels"][VOLUME], "shop-pr-1");
+        assert_eq!(mounts[0]["VolumeOptions"]["Labels"][PREVIEW_LABEL], "shop-pr-1");
         assert!(mounts[1].get("VolumeOptions").is_none(), "{mounts}");
     }
 }

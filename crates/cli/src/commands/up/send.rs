@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use skep_compose::{Stack, StackService};
+use skep_types::stack::{FILL_PREFIX, FILL_ROOT};
 
 use super::mounts::{MountNeeds, ProjectVolume, mounts, mounts_mut};
 use super::pack::{PackedFiles, Packer};
@@ -20,8 +21,6 @@ use crate::platform;
 
 /// Label of a service with the digest of its sent files.
 pub(super) const DIGEST: &str = "com.skep.up.files";
-/// Directory with the files of a volume, in their archive and in the container that receives them.
-const ROOT: &str = "files";
 /// Time for the managers to learn of a new volume. Nodes report their volumes at least every 20 s.
 const REPORT_LIMIT: Duration = Duration::from_secs(60);
 /// Interval at which the managers are asked again.
@@ -146,7 +145,7 @@ fn pack_paths(paths: &[PathBuf]) -> std::io::Result<PackedFiles> {
 
 /// Returns `None` if the volume can start empty, on any node.
 fn pack_volume(volume: &ProjectVolume) -> std::io::Result<Option<PackedFiles>> {
-    let (root, mut packer) = (Path::new(ROOT), Packer::new());
+    let (root, mut packer) = (Path::new(FILL_ROOT), Packer::new());
     if volume.directory.try_exists()? {
         packer.add(&volume.directory, root)?;
     } else if volume.parts.is_empty() {
@@ -166,7 +165,7 @@ async fn load(app: &App, tag: &str, packed: &PackedFiles) -> Result<(), Failure>
 
 /// Returns the name of the container that fills a volume. As long as it exists, the volume is incomplete.
 fn helper(volume: &str) -> String {
-    format!("skep-fill-{volume}")
+    format!("{FILL_PREFIX}{volume}")
 }
 
 /// True if an earlier command has begun to fill a volume, and has not finished.
@@ -193,10 +192,11 @@ async fn fill(app: &App, name: &str, labels: Option<&Value>, packed: &PackedFile
     // Only a container can receive files, and it needs an image. It never starts.
     let mut empty = Packer::new();
     // Each volume has another image, because a concurrent deploy could not remove a shared one.
-    let added = [ROOT, &helper].into_iter().try_for_each(|directory| empty.add_directory(Path::new(directory)));
+    let added = [FILL_ROOT, &helper].into_iter().try_for_each(|directory| empty.add_directory(Path::new(directory)));
     let empty = added.and_then(|()| empty.finish()).map_err(|e| Failure::new(e.to_string()))?;
     load(app, &tag, &empty).await?;
-    let mount = json!({"Type": "volume", "Source": name, "Target": format!("/{ROOT}"), "VolumeOptions": {"Labels": labels}});
+    let mount =
+        json!({"Type": "volume", "Source": name, "Target": format!("/{FILL_ROOT}"), "VolumeOptions": {"Labels": labels}});
     let body = json!({"Image": tag, "Cmd": ["none"], "HostConfig": {"NetworkMode": "none", "Mounts": [mount]}});
     client.call("POST", &query("/containers/create", &[("name", &helper)]), Some(&body)).await?;
     let files = std::io::Cursor::new(packed.layer.clone());
