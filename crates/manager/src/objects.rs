@@ -73,7 +73,7 @@ fn note(change: &Change, store: &Store, ids: &mut BTreeSet<ObjectId>) {
         Change::Cluster { .. } | Change::Site { .. } => return,
         Change::File { old, new, .. } if new.iter().chain(old).any(|file| file.is_managed()) => return,
         Change::Task { old, new, .. } if new.iter().chain(old).any(|task| task.is_container()) => return,
-        Change::Service { old, new, .. } if new.iter().chain(old).any(|service| service.is_container()) => return,
+        Change::Service { old, new, .. } if new.iter().chain(old).any(|service| service.is_hidden()) => return,
         Change::Node { id, .. } => ObjectId::Node(*id),
         Change::Task { id, .. } => ObjectId::Task(*id),
         Change::Network { id, .. } => ObjectId::Network(*id),

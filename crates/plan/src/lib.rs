@@ -185,7 +185,7 @@ fn plan_service(draft: &mut Draft<'_>, id: ServiceId) {
         remove_service(draft, id);
         return;
     };
-    if service.is_container() {
+    if service.is_hidden() {
         return container::run(draft, &service);
     }
     let service = schedule::start(draft, service);
@@ -216,7 +216,7 @@ fn plan_slot(draft: &mut Draft<'_>, id: ServiceId, key: SlotKey) {
         remove_slot(draft, id, key);
         return;
     };
-    if service.is_container() {
+    if service.is_hidden() {
         return container::run(draft, &service);
     }
     match service.spec.mode {

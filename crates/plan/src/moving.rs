@@ -221,7 +221,7 @@ fn obstacle(store: &Store, service: &Service, state: &VolumeMove) -> Option<Stri
     if let Some(volume) = ties.held_by(store, state.from).into_iter().find(|volume| !state.volumes.contains(volume)) {
         return Some(format!("a service has begun to use {volume} together with these volumes: move them again"));
     }
-    let runs = |user: &User| user.service.is_container() && user.tasks(store).any(|task| task.node == Some(state.from));
+    let runs = |user: &User| user.service.is_hidden() && user.tasks(store).any(|task| task.node == Some(state.from));
     if ties.users.iter().any(runs) {
         return Some("a container of the swarm socket has begun to use the files".to_owned());
     }

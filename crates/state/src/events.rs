@@ -20,7 +20,7 @@ type Attributes = BTreeMap<String, String>;
 pub fn event_of(c: &Change, time: Time) -> Option<Event> {
     match c {
         Change::Cluster { .. } | Change::Task { .. } | Change::Site { .. } => None,
-        Change::Service { old, new, .. } if new.iter().chain(old).any(|service| service.is_container()) => None,
+        Change::Service { old, new, .. } if new.iter().chain(old).any(|service| service.is_hidden()) => None,
         // Clients never see the certificates of host names.
         Change::File { old, new, .. } if new.iter().chain(old).any(|file| file.is_managed()) => None,
         Change::Node { id, old, new } => {

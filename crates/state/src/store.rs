@@ -209,13 +209,13 @@ impl Store {
 
     /// The hidden jobs of the swarm socket's containers.
     pub fn container_jobs(&self) -> impl Iterator<Item = &Arc<Service>> {
-        let from = self.index.service_names.range(skep_types::swarm_host::JOB_PREFIX.to_owned()..);
-        from.filter_map(|(_, id)| self.service(*id)).take_while(|service| service.is_container())
+        let from = self.index.service_names.range(skep_types::swarm_host::job_name("")..);
+        from.filter_map(|(_, id)| self.service(*id)).take_while(|service| service.is_hidden())
     }
 
     /// All services except hidden jobs.
     pub fn visible_services(&self) -> impl Iterator<Item = &Arc<Service>> {
-        self.services().filter(|service| !service.is_container())
+        self.services().filter(|service| !service.is_hidden())
     }
 
     /// All tasks, ordered by id.

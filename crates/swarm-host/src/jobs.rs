@@ -11,7 +11,7 @@ use skep_state::Store;
 use skep_types::container::ContainerInfo;
 use skep_types::control::{Code, ControlError, ControlRequest, ControlResponse};
 use skep_types::object::{Service, Task};
-use skep_types::swarm_host::{JOB_PREFIX, JobChange, container_id};
+use skep_types::swarm_host::{JobChange, ServiceKind, container_id, job_name};
 use skep_types::{NodeId, ServiceId};
 
 use crate::channel::{Receiver, Sender};
@@ -42,7 +42,7 @@ impl Job {
     }
 
     pub(crate) fn name(&self) -> &str {
-        self.service.spec.name.strip_prefix(JOB_PREFIX).unwrap_or_default()
+        if let ServiceKind::Container(name) = self.service.kind() { name } else { "" }
     }
 
     pub(crate) fn container(&self) -> String {
@@ -64,7 +64,7 @@ pub(crate) fn by_id(store: &Store, id: &str) -> Option<Job> {
 }
 
 pub(crate) fn named<'a>(store: &'a Store, name: &str) -> Option<&'a Arc<Service>> {
-    store.service_by_name(&format!("{JOB_PREFIX}{}", name.strip_prefix('/').unwrap_or(name)))
+    store.service_by_name(&job_name(name.strip_prefix('/').unwrap_or(name)))
 }
 
 pub(crate) fn no_container(target: &str) -> ControlError {

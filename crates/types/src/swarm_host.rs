@@ -7,10 +7,10 @@ use crate::object::{Service, Task};
 use crate::spec::{Labels, Resources, ServiceSpec};
 use crate::{ServiceId, TaskId};
 
-/// Start of the names of hidden jobs, before the name of the container. Users cannot give a service a name with a dot.
-pub const JOB_PREFIX: &str = "container.";
-/// Start of the name of a carrier. No name of a container begins with a dot.
-pub const CARRIER_PREFIX: &str = "container..";
+/// Start of the stored name of a container's job. Users cannot give a service a name with a dot.
+const CONTAINER: &str = "container.";
+/// Start of the stored name of a carrier. No name of a container begins with a dot.
+const CARRIER: &str = "container..";
 /// Label of the volumes and networks that were created through a swarm socket.
 pub const OWNER_LABEL: &str = "com.skep.swarm-host";
 /// Name of the socket as an owner of images.
@@ -34,25 +34,66 @@ pub enum JobChange {
     Reserve(Resources),
 }
 
+/// What an entry in the table of services stands for.
+///
+/// The stored name encodes it, because that is the only part which tasks share with their service, and which managers of 0.2.0 keep.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ServiceKind<'a> {
+    /// A service of users.
+    Service,
+    /// The hidden job of the container with this name.
+    Container(&'a str),
+    /// A hidden job without a container, which stores the move of a volume that no service uses.
+    Carrier,
+}
+
+impl<'a> ServiceKind<'a> {
+    fn of(stored: &'a str) -> Self {
+        match stored.strip_prefix(CONTAINER) {
+            None => Self::Service,
+            Some(_) if stored.starts_with(CARRIER) => Self::Carrier,
+            Some(name) => Self::Container(name),
+        }
+    }
+}
+
+/// Returns the stored name for the job of a container. Those of all hidden jobs follow that for the empty name, without a gap.
+#[must_use]
+pub fn job_name(container: &str) -> String {
+    format!("{CONTAINER}{container}")
+}
+
+/// Returns the stored name of a carrier.
+#[must_use]
+pub fn carrier_name(id: ServiceId) -> String {
+    format!("{CARRIER}{id}")
+}
+
 impl Service {
-    /// True for the hidden job of a container.
+    /// Returns what it stands for.
     #[must_use]
-    pub fn is_container(&self) -> bool {
-        self.spec.name.starts_with(JOB_PREFIX)
+    pub fn kind(&self) -> ServiceKind<'_> {
+        ServiceKind::of(&self.spec.name)
     }
 
-    /// True for a hidden job without a container, which stores the move of a volume that no service uses.
+    /// True for the job of a container, and for a carrier.
+    #[must_use]
+    pub fn is_hidden(&self) -> bool {
+        self.kind() != ServiceKind::Service
+    }
+
+    /// True for [`ServiceKind::Carrier`].
     #[must_use]
     pub fn is_carrier(&self) -> bool {
-        self.spec.name.starts_with(CARRIER_PREFIX)
+        self.kind() == ServiceKind::Carrier
     }
 }
 
 impl Task {
-    /// True for the task of a hidden job.
+    /// True for the task of a container's job.
     #[must_use]
     pub fn is_container(&self) -> bool {
-        self.service_name.starts_with(JOB_PREFIX)
+        matches!(ServiceKind::of(&self.service_name), ServiceKind::Container(_))
     }
 }
 
@@ -67,4 +108,16 @@ pub fn container_id(task: &Task) -> String {
 pub fn is_swarm_container(id: &str, labels: &Labels) -> bool {
     let task = labels.get(TASK_LABEL).and_then(|text| text.parse::<TaskId>().ok());
     task.is_some_and(|task| id.get(32..).is_some_and(|end| u128::from_str_radix(end, 16) == Ok(task.0)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_names_keep_their_kind() {
+        assert_eq!(ServiceKind::of(&job_name("a.b")), ServiceKind::Container("a.b"));
+        assert_eq!(ServiceKind::of(&carrier_name(ServiceId(1))), ServiceKind::Carrier);
+        assert_eq!(["container", "container_web"].map(ServiceKind::of), [ServiceKind::Service; 2]);
+    }
 }

@@ -8,7 +8,7 @@ use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::object::{Node, Service};
 use skep_types::spec::{EndpointMode, PortConfig, Resources, ServiceMode, ServiceSpec};
-use skep_types::swarm_host::{JOB_PREFIX, JobChange, OWNER_LABEL, container_id};
+use skep_types::swarm_host::{JobChange, OWNER_LABEL, ServiceKind, container_id, job_name};
 use skep_types::volume::on_node;
 use skep_types::volume_names::VolumeNames;
 use skep_types::{ServiceId, Time, names};
@@ -45,7 +45,7 @@ fn free_name(store: &Store, name: &str, own: Option<ServiceId>) -> Result<String
     if !names::is_valid(name) {
         return Err(ControlError::new(Code::InvalidArgument, names::invalid_text(name)));
     }
-    let job_name = format!("{JOB_PREFIX}{name}");
+    let job_name = job_name(name);
     let Some(holder) = store.service_by_name(&job_name).filter(|holder| Some(holder.id) != own) else { return Ok(job_name) };
     let id = store.tasks_of_service(holder.id).next().map(|task| container_id(task)).unwrap_or_default();
     Err(ControlError::new(Code::Conflict, names::conflict_text(name, &id)))
@@ -94,7 +94,7 @@ fn rename(store: &Store, mut job: Service, name: &str) -> Result<Vec<Op>, Contro
 
 fn publish(store: &Store, mut job: Service, stopped: &[ServiceId], now: Time) -> Result<Vec<Op>, ControlError> {
     let failed = |why: String| ControlError::new(Code::Internal, format!("failed to set up container networking: {why}"));
-    let others = stopped.iter().filter_map(|id| store.service(*id)).filter(|other| other.is_container());
+    let others = stopped.iter().filter_map(|id| store.service(*id)).filter(|other| other.is_hidden());
     let mut ops: Vec<Op> = others.map(|other| unpublished(Service::clone(other))).collect();
     let mut after = store.clone();
     for op in &ops {
@@ -141,10 +141,11 @@ fn reserve(store: &Store, mut job: Service, resources: &Resources) -> Result<Vec
 
 /// Names the container of a hidden job in errors.
 pub(super) fn describe(job: &Service) -> String {
-    if job.is_carrier() {
-        return "a move to another node".to_owned();
+    match job.kind() {
+        ServiceKind::Service => format!("the service {}", job.spec.name),
+        ServiceKind::Container(name) => format!("the container {name} of the swarm socket"),
+        ServiceKind::Carrier => "a move to another node".to_owned(),
     }
-    format!("the container {} of the swarm socket", job.spec.name.strip_prefix(JOB_PREFIX).unwrap_or_default())
 }
 
 /// Checks that a service uses no network or volume through which clients of the swarm socket would reach it. `id` is that of the
@@ -157,7 +158,7 @@ pub(super) fn check_apart(store: &Store, spec: &ServiceSpec, id: Option<ServiceI
         return refuse(format!("network {} belongs to the swarm socket: {next}", network.spec.name));
     }
     for name in on_node(&spec.task.container) {
-        if let Some(job) = store.services_near_volume(name).find(|user| user.is_container()) {
+        if let Some(job) = store.services_near_volume(name).find(|user| user.is_hidden()) {
             let next = if job.is_carrier() { "wait for its end" } else { "use another name, or remove the container" };
             return refuse(format!("volume {name} is in use by {}: {next}", describe(job)));
         }

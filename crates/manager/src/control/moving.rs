@@ -256,7 +256,7 @@ fn find(store: &Store, volume: &str, from: Option<NodeId>, target: &Node, repin:
         return Err(refused(format!("{host} accepts no tasks: it must be ready and active")));
     }
     for user in &users {
-        if user.service.is_container() && user.tasks(store).any(|task| task.node == Some(from)) {
+        if user.service.is_hidden() && user.tasks(store).any(|task| task.node == Some(from)) {
             let job = &user.service.spec.name;
             return Err(refused(format!(
                 "{volume} is tied to {job} of the swarm socket, which cannot move: remove the container first"

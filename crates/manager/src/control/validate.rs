@@ -216,7 +216,7 @@ pub(super) fn ports_are_free(store: &Store, spec: &ServiceSpec, id: Option<Servi
     for p in spec.endpoint.ports.iter().filter(|p| p.published != 0) {
         for other in store.services_with(ServiceTag::Port(p.protocol, p.published)).filter(|s| Some(s.id) != id) {
             for o in other.ports.iter().filter(|o| o.protocol == p.protocol && o.published == p.published) {
-                if other.is_container() {
+                if other.is_hidden() {
                     let next = format!("choose another port, or remove the container: service rm {}", other.spec.name);
                     return Err(invalid(format!(
                         "port '{}' is already in use by {}: {next}",

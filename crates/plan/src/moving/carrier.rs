@@ -7,7 +7,7 @@ use std::time::Duration;
 use skep_state::Op;
 use skep_types::object::Service;
 use skep_types::spec::{EndpointMode, Mount, MountKind, ServiceMode, ServiceSpec};
-use skep_types::swarm_host::CARRIER_PREFIX;
+use skep_types::swarm_host::carrier_name;
 use skep_types::{ServiceId, Time};
 
 /// Time for which clients can read the result of the move.
@@ -17,7 +17,7 @@ const RESULT: Duration = Duration::from_secs(60);
 #[must_use]
 pub fn new(id: ServiceId, volume: &str, now: Time) -> Service {
     let mode = ServiceMode::ReplicatedJob { max_concurrent: 1, total_completions: 0 };
-    let mut spec = ServiceSpec { name: format!("{CARRIER_PREFIX}{id}"), mode, ..ServiceSpec::default() };
+    let mut spec = ServiceSpec { name: carrier_name(id), mode, ..ServiceSpec::default() };
     spec.endpoint.mode = EndpointMode::Dnsrr;
     spec.task.is_container = true;
     spec.task.container.mounts = vec![Mount { kind: MountKind::Volume, source: volume.to_owned(), ..Mount::default() }];

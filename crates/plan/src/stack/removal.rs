@@ -26,7 +26,7 @@ pub(super) fn plan(store: &Store, stack: &str, plan: &mut StackPlan) {
     let is_foreign = |service: &&Arc<Service>| !own.contains(&service.spec.name);
     let mut add = |object, name: &String, user: Option<&Arc<Service>>, has_container: bool| {
         if user.is_some() || has_container {
-            let service = user.filter(|user| !user.is_container()).map(|user| user.spec.name.clone());
+            let service = user.filter(|user| !user.is_hidden()).map(|user| user.spec.name.clone());
             plan.notices.push((name.clone(), Notice::InUse { object, service }));
         } else {
             plan.ending.push((object, name.clone()));

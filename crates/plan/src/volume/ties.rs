@@ -162,7 +162,7 @@ pub fn needed_on(store: &Store, node: NodeId) -> BTreeMap<String, Option<String>
     let intact =
         store.node(node).into_iter().flat_map(|node| node.volumes.keys()).filter(|name| super::has_intact(store, name));
     let with_user = |name: &String| {
-        let user = users(store, name).into_iter().find(|user| is_required(&user.service) && !user.service.is_container());
+        let user = users(store, name).into_iter().find(|user| is_required(&user.service) && !user.service.is_hidden());
         let is_directory = store.nodes_with_volume(name).any(|(node, _)| node.directory(name).is_some());
         (user.is_some() || is_directory).then(|| (name.clone(), user.map(|user| user.service.spec.name.clone())))
     };

@@ -59,7 +59,7 @@ pub(super) async fn explain(app: &App, client: &Client, name: &str) -> Result<()
 
 /// Explains a container of the swarm socket that was on a lost node. Its task stays until the node returns, or for a day.
 async fn lost_container(client: &Client, name: &str, nodes: &[Value]) -> Result<Option<String>, Failure> {
-    let named = filter("name", &[&format!("container.{name}.")]);
+    let named = filter("name", &[&format!("{}.", skep_types::swarm_host::job_name(name))]);
     let tasks = list(client, &query("/tasks", &[("all", "1"), ("only", "removed"), ("filters", &named)])).await?;
     let had_it = |node: &&Value| node["Status"]["State"] == "down" && tasks.iter().any(|task| task["NodeID"] == node["ID"]);
     let node = nodes.iter().find(had_it).map(|node| text(&node["Description"]["Hostname"]));
