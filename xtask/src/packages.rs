@@ -22,6 +22,7 @@ const NEEDS: &[Need] = &[
     Need { programs: &["redis-server"], packages: &["redis-server"], why: "an image of a data store" },
     Need { programs: &[], packages: &["postgresql"], why: "a database whose files move" },
     Need { programs: &["docker-registry"], packages: &["docker-registry"], why: "a registry to pull from" },
+    Need { programs: &["skopeo"], packages: &["skopeo"], why: "another reader of archives and registries" },
     Need { programs: &["ip"], packages: &["iproute2"], why: "inspecting networks" },
     Need { programs: &["nft"], packages: &["nftables"], why: "inspecting firewall rules" },
     Need { programs: &["tcpdump"], packages: &["tcpdump"], why: "capturing packets" },

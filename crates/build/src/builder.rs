@@ -11,8 +11,7 @@ use skep_dockerfile::{
     Warning, parse,
 };
 use skep_engine_api::{BuildEngine, BuildProgress, CacheFilter, CacheRecord, EventPublisher, ImageRules};
-use skep_host_api::reach::FileSelection;
-use skep_image::ImageStore;
+use skep_image::{ImageParts, ImageStore};
 use skep_types::clock::now;
 use skep_types::container::HostConfig;
 use skep_types::sync::lock;
@@ -24,12 +23,14 @@ use crate::export::configuration;
 use crate::images::resolve;
 use crate::limits;
 use crate::order::{BuildFailure, BuildResultUse, Built, Order};
+use crate::outputs::{Exporter, PlatformResult};
+use crate::outside::OutsideCaches;
 use crate::remote;
-use crate::report::{Reporter, StepReport};
+use crate::report::{Reporter, StepReport, warn};
 use crate::run::{Runner, StepFiles};
 use crate::scratch::Scratch;
 use crate::shared::{BuilderState, PlanTime};
-use crate::workshop::{CopyJob, LocalImage, ReadTree, Workshop, WriteTarget};
+use crate::workshop::{LocalImage, Workshop, WriteTarget};
 
 /// Default name of the Dockerfile.
 const DOCKERFILE: &str = "Dockerfile";
@@ -80,6 +81,7 @@ pub(crate) struct BuildPlan {
     pub(crate) first: usize,
     /// Time of an image without layers.
     pub(crate) made: PlanTime,
+    pub(crate) caches: OutsideCaches,
 }
 
 impl BuildPlan {
@@ -227,7 +229,7 @@ impl Builder {
     ) -> Result<PlannedBuild, BuildFailure> {
         self.check_order(&order)?;
         let contexts = Contexts::of(&order, Arc::clone(&client));
-        let Order { dockerfile_context, dockerfile, mut request, pull, limits, .. } = order;
+        let Order { dockerfile_context, dockerfile, mut request, pull, limits, mut caches, .. } = order;
         let settings = limits::settings(&limits)?;
         let (text, ignored) = self.load(&contexts, (&dockerfile_context, &dockerfile), &reporter).await?;
         request.ignored = ignored.clone();
@@ -242,6 +244,10 @@ impl Builder {
             // The client may no longer be interested.
             let _ = reporter.send(BuildProgress::Warning { message, lines: Some(lines), description, url }).await;
         }
+        for message in std::mem::take(&mut caches.warnings) {
+            warn(&reporter, message).await;
+        }
+        let caches = OutsideCaches::new(caches);
         let id = random_id()?;
         let builds = self.builds(&request)?;
         let first = self.shared.numbers.take(graph.steps.len());
@@ -250,7 +256,7 @@ impl Builder {
             now(),
             request.is_classic && matches!(request.fresh, Fresh::All) && !graph.history.is_empty(),
         );
-        let plan = Arc::new(BuildPlan { id, graph, images, builds, contexts, ignored, settings, pull, first, made });
+        let plan = Arc::new(BuildPlan { id, graph, images, builds, contexts, ignored, settings, pull, first, made, caches });
         let mut plans = self.plans();
         plans.retain(|_, plan| plan.strong_count() > 0);
         plans.insert(plan.id.clone(), Arc::downgrade(&plan));
@@ -335,36 +341,21 @@ impl Builder {
         Ok((dockerfile.plan(request, &known)?, images))
     }
 
-    /// Runs the steps and creates the outputs. Dropping the future cancels the build and removes what it has started.
+    /// Runs the steps and creates the outputs. `planned` has a build for each platform. Dropping the future cancels the build and removes what it has started.
     ///
     /// # Errors
     /// A step failed, or the output could not be created.
     pub async fn run(
         &self,
-        planned: PlannedBuild,
+        planned: Vec<PlannedBuild>,
         outputs: Vec<BuildResultUse>,
         client: Arc<dyn BuildClient>,
         reporter: Reporter,
     ) -> Result<Built, BuildFailure> {
-        let (shared, plan) = (&self.shared, &*planned.0);
+        let shared = &self.shared;
         let work = async {
-            let all = Runner::new(shared, plan, &client, &reporter).run().await?;
-            let files = plan.result(&all);
-            let config = plan.configuration(&all).to_string().into_bytes();
-            if plan.graph.is_classic() {
-                self.check_volumes(plan, &files).await?;
-            }
-            let mut built = Built { image: String::new(), config: config.clone() };
-            for (position, output) in outputs.into_iter().enumerate() {
-                let name = match &output {
-                    BuildResultUse::Image { .. } => "exporting to image",
-                    BuildResultUse::Files(_) => "exporting to client",
-                };
-                let report = StepReport::internal(&reporter, &shared.numbers, name).await;
-                let exported = self.export(files.clone(), config.clone(), (position, output), &client).await;
-                built = report.end(false, exported).await?.unwrap_or(built);
-            }
-            Ok(built)
+            let results = try_join_all(planned.iter().map(|planned| self.result(&planned.0, &client, &reporter))).await?;
+            Exporter { shared, client: &client, reporter: &reporter, results }.run(outputs).await
         };
         let built = tokio::select! {
             built = work => built,
@@ -372,6 +363,23 @@ impl Builder {
         };
         shared.tidy();
         built
+    }
+
+    /// Runs the steps for one platform.
+    async fn result<'a>(
+        &self,
+        plan: &'a BuildPlan,
+        client: &Arc<dyn BuildClient>,
+        reporter: &Reporter,
+    ) -> Result<PlatformResult<'a>, BuildFailure> {
+        let all = Runner::new(&self.shared, plan, client, reporter).run().await?;
+        let files = plan.result(&all);
+        if plan.graph.is_classic() {
+            self.check_volumes(plan, &files).await?;
+        }
+        let mut config = plan.configuration(&all);
+        plan.caches.add_inline(&mut config, &files.layers);
+        Ok(PlatformResult { plan, image: ImageParts { config: config.to_string().into_bytes(), layers: files.layers } })
     }
 
     /// Rejects a volume on a file, with which no container could start. The directories of this trial are discarded.
@@ -387,32 +395,6 @@ impl Builder {
             }
         }
         Ok(())
-    }
-
-    /// Creates an output. Returns the image, if the output is one.
-    async fn export(
-        &self,
-        files: StepFiles,
-        config: Vec<u8>,
-        (position, output): (usize, BuildResultUse),
-        client: &Arc<dyn BuildClient>,
-    ) -> Result<Option<Built>, BuildFailure> {
-        let workshop = &self.shared.workshop;
-        match output {
-            BuildResultUse::Image { names } => {
-                let (image, config) = workshop.assemble(config, files.layers, names).await?;
-                Ok(Some(Built { image, config }))
-            }
-            BuildResultUse::Files(sink) => {
-                let scratch = self.shared.scratches.make()?;
-                let out = scratch.sub("files")?;
-                let sources = vec![(ReadTree::Layers(files.layers), FileSelection::default())];
-                let job = CopyJob { sources, target: "/".to_owned(), ..CopyJob::default() };
-                workshop.copy(job, WriteTarget::Directory(out.clone()), scratch.sub("mounts")?).await?;
-                client.send(&out, sink, position).await?;
-                Ok(None)
-            }
-        }
     }
 
     /// Cancels all builds, and waits a few seconds for their programs to end. For the end of the daemon.

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use async_trait::async_trait;
-use skep_engine_api::AgentConnection;
+use skep_engine_api::{AgentConnection, Upload};
 use skep_types::host::RegistryAuth;
 use tokio::sync::watch;
 
@@ -27,6 +27,14 @@ pub enum FileSink {
     Directory,
     /// One archive.
     Archive,
+    /// The result is a single file, which the client stores as it is.
+    File,
+}
+
+fn no_directories(directory: &str) -> BuildFailure {
+    BuildFailure::invalid(format!(
+        "this client cannot keep a cache in the directory {directory}: use a registry, or docker buildx"
+    ))
 }
 
 /// The client's side of a build.
@@ -52,6 +60,14 @@ pub trait BuildClient: Send + Sync + 'static {
     async fn credentials(&self, registry: &str) -> Result<RegistryAuth, BuildFailure>;
     /// Sends the files of a directory to the client. `output` is the position of the output in the client's list.
     async fn send(&self, from: &Path, to: FileSink, output: usize) -> Result<(), BuildFailure>;
+    /// Opens a file in a directory of the client that has a cache.
+    async fn open_blob(&self, directory: &str, _digest: &str) -> Result<Upload, BuildFailure> {
+        Err(no_directories(directory))
+    }
+    /// Stores a file in such a directory.
+    async fn store_blob(&self, directory: &str, _digest: &str, _from: &Path) -> Result<(), BuildFailure> {
+        Err(no_directories(directory))
+    }
     /// Applies the client's source policies to an address, such as `docker-image://docker.io/library/alpine:3` or
     /// `https://example.org/a.tar`. Returns the address to use instead, if a policy replaces it.
     ///

@@ -4,16 +4,12 @@ use std::sync::Arc;
 
 use skep_dockerfile::{BaseImage, BaseReference, Platform};
 use skep_types::reference::{InvalidReference, Reference};
-use tokio::sync::mpsc;
 
 use crate::client::BuildClient;
 use crate::order::BuildFailure;
 use crate::report::{Reporter, StepReport};
 use crate::shared::BuilderState;
 use crate::workshop::LocalImage;
-
-/// Max progress messages of a pull that wait for the client.
-const QUEUE: usize = 64;
 
 /// Returns the complete name of an image for clients. An image can also be given by its ID.
 fn shown(base: &BaseReference, name: &Result<Reference, InvalidReference>) -> String {
@@ -84,34 +80,23 @@ pub(crate) async fn resolve(
             return Ok(image);
         }
         let auth = client.credentials(&name.registry).await?;
-        let (sender, mut progress) = mpsc::channel(QUEUE);
-        let pulled = shared.workshop.pull(base, auth, sender);
-        let passed_on = async {
-            while let Some(message) = progress.recv().await {
-                if let Some((current, total)) = message.bytes {
-                    report.transferred(&format!("{} {}", message.status, message.id), current, total).await;
+        let pulled = report.following(|progress| shared.workshop.pull(base, auth, progress)).await;
+        let any = BaseReference { platform: Platform::default(), ..base.clone() };
+        let reference = match pulled {
+            Ok(id) => id,
+            Err(mut e) => {
+                if shared.workshop.image(base).await?.is_none()
+                    && let Some(LocalImage { base: BaseImage { platform, .. }, .. }) = shared.workshop.image(&any).await?
+                {
+                    let has = format!("{}/{}", platform.os, platform.architecture);
+                    e.message = format!("{}. This host has {shown} only for {has}: add --platform {has} to use it", e.message);
                 }
+                return Err(e);
             }
         };
-        let (pulled, ()) = tokio::join!(pulled, passed_on);
-        if pulled.is_ok()
-            && let Some(image) = shared.workshop.image(base).await?
-        {
-            return Ok(image);
-        }
-        let any = BaseReference { platform: Platform::default(), ..base.clone() };
-        if let Err(mut e) = pulled {
-            if shared.workshop.image(base).await?.is_none()
-                && let Some(LocalImage { base: BaseImage { platform, .. }, .. }) = shared.workshop.image(&any).await?
-            {
-                let has = format!("{}/{}", platform.os, platform.architecture);
-                e.message = format!("{}. This host has {shown} only for {has}: add --platform {has} to use it", e.message);
-            }
-            return Err(e);
-        }
         // Some registries have an image for one platform only. As in Docker, it is used for all.
         let missing = || BuildFailure::new(format!("the image {shown} disappeared after it was pulled"));
-        shared.workshop.image(&any).await?.ok_or_else(missing)
+        shared.workshop.image(&BaseReference { reference, ..any }).await?.ok_or_else(missing)
     };
     let found = found.await;
     report.end(false, found).await

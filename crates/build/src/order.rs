@@ -7,6 +7,7 @@ use skep_image::ImageError;
 use skep_types::control::{Code, ControlError};
 
 use crate::gather::PieceOrigin;
+use crate::outside::CacheOptions;
 
 /// A build to plan.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -25,6 +26,8 @@ pub struct Order {
     pub pull: bool,
     /// Settings for the containers of `RUN` steps: `shm-size`, `ulimit`, `cgroup-parent`, `memory` and others, by name.
     pub limits: Vec<(String, String)>,
+    /// Caches outside of this host.
+    pub caches: CacheOptions,
 }
 
 /// Use of a build's result.
@@ -34,9 +37,27 @@ pub enum BuildResultUse {
     Image {
         /// Names with tags; may be empty.
         names: Vec<String>,
+        /// Whether their registries get it, too.
+        push: Push,
+    },
+    /// Send the image to the client, as an archive of `docker save`.
+    Archive {
+        /// Its names in the archive; may be empty.
+        names: Vec<String>,
     },
     /// Send the files to the client.
     Files(crate::FileSink),
+}
+
+/// How an image gets into the registries of its names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Push {
+    /// It does not.
+    No,
+    /// With its tags.
+    Tags,
+    /// Without a tag. This host does not store it.
+    Digest,
 }
 
 /// The result of a build.
@@ -44,8 +65,10 @@ pub enum BuildResultUse {
 pub struct Built {
     /// ID of the image. Empty if no output is an image.
     pub image: String,
-    /// Configuration of the image, as JSON.
-    pub config: Vec<u8>,
+    /// Digest of its manifest or index, if it has left this host.
+    pub digest: Option<String>,
+    /// Descriptor of the cache that was written to a directory of the client, as JSON.
+    pub cache: Option<String>,
 }
 
 /// Why a build failed.

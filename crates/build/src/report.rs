@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use skep_engine_api::BuildProgress;
+use skep_types::host::Progress;
 use tokio::sync::mpsc;
 
 use crate::key::KeyBuilder;
@@ -10,6 +11,15 @@ use crate::order::BuildFailure;
 
 /// Receives the progress of a build. The channel is bounded: a client that does not read slows its own build down.
 pub type Reporter = mpsc::Sender<BuildProgress>;
+
+/// Max progress messages of a transfer that wait for the client.
+const QUEUE: usize = 64;
+
+/// Reports something that has no effect on the result.
+pub async fn warn(reporter: &Reporter, message: String) {
+    // The client may have stopped reading.
+    let _ = reporter.send(BuildProgress::Warning { message, lines: None, description: "", url: String::new() }).await;
+}
 
 /// Numbers for steps. They are unique in the daemon, because one client may receive the progress of several builds.
 #[derive(Debug, Default)]
@@ -64,6 +74,24 @@ impl StepReport {
 
     pub(crate) async fn transferred(&self, what: &str, current: u64, total: u64) {
         self.send(BuildProgress::Transferred { step: self.step, what: what.to_owned(), current, total }).await;
+    }
+
+    /// Runs a pull or a push, and reports its bytes.
+    pub(crate) async fn following<F: Future>(&self, transfer: impl FnOnce(mpsc::Sender<Progress>) -> F) -> F::Output {
+        let (sender, mut progress) = mpsc::channel::<Progress>(QUEUE);
+        let passed_on = async {
+            while let Some(message) = progress.recv().await {
+                if let Some((current, total)) = message.bytes {
+                    self.transferred(&format!("{} {}", message.status, message.id), current, total).await;
+                }
+            }
+        };
+        tokio::join!(transfer(sender), passed_on).0
+    }
+
+    /// Reports the end of a step that cannot fail.
+    pub(crate) async fn succeed(&self) {
+        self.send(BuildProgress::Ended { step: self.step, cached: false, error: String::new() }).await;
     }
 
     /// Reports the end of the step and passes on its result.

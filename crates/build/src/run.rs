@@ -204,19 +204,28 @@ impl<'a> Runner<'a> {
         if !step.fresh
             && let Some(layer) = self.shared.workshop.cached(&hex).await
         {
+            self.plan.caches.record(&hex, &layer);
             return self.start(at, step, &key).await.end(true, Ok(below.with(layer))).await;
         }
         let report = self.start(at, step, &key).await;
-        report.running().await;
+        let imported = if step.fresh { None } else { self.imported(&hex, &report).await };
+        let is_cached = imported.is_some();
         let made = async {
-            let layer = self.make(step, work, &below, &report).await?;
+            let layer = match imported {
+                Some(layer) => layer,
+                None => {
+                    report.running().await;
+                    self.make(step, work, &below, &report).await?
+                }
+            };
             if let Err(e) = self.shared.workshop.remember(&hex, &step.name, &layer).await {
                 tracing::warn!(step = %step.name, error = %e, "the result of a build step is not in the cache");
             }
+            self.plan.caches.record(&hex, &layer);
             Ok(below.with(layer))
         };
         let made = made.await;
-        report.end(false, made).await
+        report.end(is_cached, made).await
     }
 
     /// Gets the files that a step uses, and their digests for its key.

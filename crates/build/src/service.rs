@@ -19,7 +19,8 @@ use crate::builder::{Builder, PlannedBuild, random_id};
 use crate::classic::{DOCKERFILE_FOLDER, UploadClient, unpack};
 use crate::client::{BuildClient, FileSink};
 use crate::collect::PruneRule;
-use crate::order::{BuildFailure, BuildResultUse, Built, Order};
+use crate::order::{BuildFailure, BuildResultUse, Built, Order, Push};
+use crate::outside::CacheOptions;
 
 /// Max events that wait for the client. A client that does not read slows its own build down.
 const QUEUE: usize = 256;
@@ -61,6 +62,10 @@ pub fn read_order(given: BuildOrder) -> std::result::Result<(Order, Vec<String>)
     };
     let contexts = given.contexts.into_iter().map(|(name, value)| context(&name, &value).map(|context| (name, context)));
     let platform = if given.platform.is_empty() { None } else { Some(parse_platform(&given.platform)?) };
+    let mut caches = CacheOptions::parse(&given.cache_from, &given.cache_to)?;
+    if args.get("BUILDKIT_INLINE_CACHE").is_some_and(|value| matches!(value.as_deref(), Some("1" | "true"))) {
+        caches.export("inline", BTreeMap::new())?;
+    }
     let request = BuildRequest {
         target,
         args,
@@ -76,7 +81,7 @@ pub fn read_order(given: BuildOrder) -> std::result::Result<(Order, Vec<String>)
         is_classic: given.is_classic,
         ..BuildRequest::default()
     };
-    Ok((Order { remote, dockerfile, request, pull, limits, ..Order::default() }, names))
+    Ok((Order { remote, dockerfile, request, pull, limits, caches, ..Order::default() }, names))
 }
 
 impl BuildService {
@@ -160,7 +165,7 @@ impl ClientBuild {
             let planned: PlannedBuild = builder.plan(order, Arc::clone(&client), reporter.clone()).await?;
             // The client may have disconnected.
             let _ = events.send(planned_event(&planned)).await;
-            builder.run(planned, outputs, client, reporter).await
+            builder.run(vec![planned], outputs, client, reporter).await
         };
         let mut work = Box::pin(work);
         let done: std::result::Result<Built, BuildFailure> = loop {
@@ -219,7 +224,11 @@ impl Builds for BuildService {
         let wants_files = given.wants_files;
         let (events, receiver) = mpsc::channel(QUEUE);
         let (order, names, client) = self.receive(given, context, Some(events.clone())).await?;
-        let output = if wants_files { BuildResultUse::Files(FileSink::Archive) } else { BuildResultUse::Image { names } };
+        let output = if wants_files {
+            BuildResultUse::Files(FileSink::Archive)
+        } else {
+            BuildResultUse::Image { names, push: Push::No }
+        };
         let (accepted, answer) = oneshot::channel();
         let (cancel, cancelled) = oneshot::channel();
         if id.is_empty() {

@@ -8,7 +8,7 @@ use skep_archive::{open_root, read_in};
 use skep_dockerfile::{BaseImage, BaseReference, Mode, Pattern, Platform, RunConfig};
 use skep_engine_api::{BuildEngine, CacheKind, CacheRecord, EventPublisher, StepEnd, StepProgram};
 use skep_host_api::reach::{CopyWork, FileSelection, ReachOutcome, ReachRequest, ReachWork, Root};
-use skep_image::{CachedResult, ImageError, ImageLayer, ImageStore, RemoteFile};
+use skep_image::{CachedResult, ImageBundle, ImageError, ImageLayer, ImageParts, ImageStore, RemoteFile};
 use skep_types::host::{Progress, RegistryAuth};
 use tokio::sync::{mpsc, oneshot};
 
@@ -80,7 +80,9 @@ pub(crate) struct Workshop {
 }
 
 /// Runs an operation of the image store on a thread that may block.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, ImageError> + Send + 'static) -> Result<T, BuildFailure> {
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, ImageError> + Send + 'static,
+) -> Result<T, BuildFailure> {
     let done = tokio::task::spawn_blocking(work).await;
     Ok(done.map_err(|e| BuildFailure::new(format!("use the image store: {e}")))??)
 }
@@ -181,17 +183,17 @@ impl Workshop {
         Ok(Some(LocalImage { base: base_image(base, info.id, &config)?, config, layers }))
     }
 
-    /// Pulls an image. The channel receives the progress; errors are returned by this function only.
+    /// Pulls an image, and returns its ID. The channel receives the progress; errors are returned by this function only.
     pub(crate) async fn pull(
         &self,
         base: &BaseReference,
         auth: RegistryAuth,
         progress: mpsc::Sender<Progress>,
-    ) -> Result<(), BuildFailure> {
+    ) -> Result<String, BuildFailure> {
         let found = self.store.find(&base.reference, Some(&base.platform), &auth).await?;
-        let pulled = self.store.pull_found(found, &progress).await?;
+        let pulled = self.store.pull_found(found.for_build(), &progress).await?;
         self.store.publish(&*self.events, "pull", &pulled.id, &base.reference);
-        Ok(())
+        Ok(pulled.id)
     }
 
     /// Returns the settings of an image in its registry. Downloads no layers, and fails after a few seconds if the registry does not
@@ -258,26 +260,25 @@ impl Workshop {
         blocking(move || store.keep_layer(&upper)).await
     }
 
-    /// Creates an image with the given names, and returns its ID and its complete configuration. `config` is the configuration as
-    /// JSON without `rootfs`.
-    pub(crate) async fn assemble(
-        &self,
-        config: Vec<u8>,
-        layers: Vec<ImageLayer>,
-        names: Vec<String>,
-    ) -> Result<(String, Vec<u8>), BuildFailure> {
+    /// Creates an image with the given names, and returns its ID.
+    pub(crate) async fn assemble(&self, image: ImageParts, names: Vec<String>) -> Result<String, BuildFailure> {
         let (store, tags) = (Arc::clone(&self.store), names.clone());
-        let made = blocking(move || {
-            let id = store.assemble(&config, &layers, &tags)?;
-            let config = store.config_of(&id)?;
-            Ok((id, config))
-        });
-        let (id, config) = made.await?;
-        self.store.publish(&*self.events, "create", &id, &id);
-        for name in &names {
-            self.store.publish(&*self.events, "tag", &id, name);
-        }
-        Ok((id, config))
+        let id = blocking(move || store.assemble(&image.config, &image.layers, &tags)).await?;
+        self.announce(&id, &names);
+        Ok(id)
+    }
+
+    /// Stores images for several platforms under the same names.
+    pub(crate) async fn keep_bundle(&self, bundle: Arc<ImageBundle>, names: Vec<String>) -> Result<(), BuildFailure> {
+        let id = bundle.id().to_owned();
+        let names = blocking(move || bundle.keep(&names).map(|()| names)).await?;
+        self.announce(&id, &names);
+        Ok(())
+    }
+
+    fn announce(&self, id: &str, names: &[String]) {
+        self.store.publish(&*self.events, "create", id, id);
+        names.iter().for_each(|name| self.store.publish(&*self.events, "tag", id, name));
     }
 
     /// Returns the cached result of a step.

@@ -1,12 +1,13 @@
 //! The service `LLBBridge`, through which clients plan their builds.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use skep_build::BuildClient;
+use serde_json::json;
+use skep_build::{BuildClient, PlannedBuild};
+use skep_dockerfile::Platform;
 use tonic::{Request, Response, Status};
 
 use crate::builds::SharedBuild;
@@ -14,8 +15,8 @@ use crate::failure::{rejected, status, unsupported};
 use crate::files::lookup;
 use crate::message::{
     ApiCap, BridgeResult, BridgeSolveRequest, BridgeSolveResponse, BuildReference, Definition, Empty, EvaluateRequest,
-    PongResponse, ReadDirRequest, ReadDirResponse, ReadFileRequest, ReadFileResponse, ReturnRequest, SourcePolicy,
-    StatFileRequest, StatFileResponse,
+    PlatformReferences, PongResponse, ReadDirRequest, ReadDirResponse, ReadFileRequest, ReadFileResponse, ReturnRequest,
+    SourcePolicy, StatFileRequest, StatFileResponse,
 };
 use crate::questions::{AnswerParts, BuildQuestion, ask};
 use crate::rpc::l_l_b_bridge_server::LLBBridge;
@@ -65,8 +66,31 @@ const GRAPH_CAPABILITIES: &[&str] = &[
     "source.policy.session",
 ];
 
+/// Name of the fact with the configuration of an image.
+const CONFIG: &str = "containerimage.config";
+
 fn enabled(names: &[&str]) -> Vec<ApiCap> {
     names.iter().map(|id| ApiCap { id: (*id).to_owned(), enabled: true }).collect()
+}
+
+/// Describes planned builds for the client, which may use them in other builds.
+fn result_of(planned: &[(Platform, PlannedBuild)]) -> BridgeResult {
+    let reference =
+        |build: &PlannedBuild| BuildReference { id: build.id().to_owned(), definition: Some(graph::of_build(build.id())) };
+    if let [(_, only)] = planned {
+        return BridgeResult {
+            reference: Some(reference(only)),
+            references: None,
+            metadata: [(CONFIG.to_owned(), only.config())].into(),
+        };
+    }
+    let platforms =
+        Vec::from_iter(planned.iter().map(|(platform, _)| json!({"ID": platform.to_string(), "Platform": platform})));
+    let list = ("refs.platforms".to_owned(), json!({"Platforms": platforms}).to_string().into_bytes());
+    let metadata =
+        planned.iter().map(|(platform, build)| (format!("{CONFIG}/{platform}"), build.config())).chain([list]).collect();
+    let all = planned.iter().map(|(platform, build)| (platform.to_string(), reference(build))).collect();
+    BridgeResult { reference: None, references: Some(PlatformReferences { all }), metadata }
 }
 
 /// Implements the service.
@@ -100,7 +124,7 @@ impl BridgeService {
         let client: Arc<dyn BuildClient> = Arc::new(client);
         let gathered = self.0.builder.gather(&origin, &client, &build.reporter()?).await;
         let id = build.keep_files(gathered.map_err(|e| status(&e, &build.dockerfile))?)?;
-        Ok(BridgeResult { reference: Some(BuildReference { id, definition: Some(definition) }), metadata: BTreeMap::new() })
+        Ok(BridgeResult { reference: Some(BuildReference { id, definition: Some(definition) }), ..BridgeResult::default() })
     }
 
     /// Calls `read` with the files of a graph.
@@ -144,15 +168,12 @@ impl LLBBridge for BridgeService {
         let result = if let Some(definition) = request.definition.clone().filter(|_| request.frontend.is_empty()) {
             self.gather(&build, definition, request.source_policies).await?
         } else if request.options.get("requestid").is_some_and(|id| !id.is_empty()) {
-            BridgeResult { reference: None, metadata: self.answer(&build, &request).await? }
+            BridgeResult { metadata: self.answer(&build, &request).await?, ..BridgeResult::default() }
         } else {
             let plan = self.0.plan(&build, &Frontend::of(&request)).await?;
-            let id = plan.planned.id().to_owned();
-            let config = plan.planned.config();
+            let result = result_of(&plan.planned);
             build.keep(plan);
-            let definition = Some(graph::of_build(&id));
-            let metadata = BTreeMap::from([("containerimage.config".to_owned(), config)]);
-            BridgeResult { reference: Some(BuildReference { id, definition }), metadata }
+            result
         };
         Ok(Response::new(BridgeSolveResponse { result: Some(result) }))
     }

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use skep_build::{Gathered, PlannedBuild, Reporter};
+use skep_dockerfile::Platform;
 use skep_engine_api::BuildProgress;
 use skep_types::sync::lock;
 use tokio::sync::{mpsc, watch};
@@ -61,7 +62,8 @@ pub(crate) struct OpenedBuild {
 /// A build with a plan.
 #[derive(Clone)]
 pub(crate) struct SolvedPlan {
-    pub(crate) planned: PlannedBuild,
+    /// The build for each platform.
+    pub(crate) planned: Vec<(Platform, PlannedBuild)>,
     pub(crate) client: Arc<SessionClient>,
 }
 
@@ -147,7 +149,7 @@ impl SharedBuild {
 
     /// Returns a plan of this build.
     pub(crate) fn plan(&self, id: &str) -> Option<SolvedPlan> {
-        lock(&self.plans).iter().find(|plan| plan.planned.id() == id).cloned()
+        lock(&self.plans).iter().find(|plan| plan.planned.iter().any(|(_, planned)| planned.id() == id)).cloned()
     }
 
     /// Stores files until the build ends, and returns their ID.

@@ -7,13 +7,12 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use skep_build::{BuildClient, BuildFailure, ContextSelection, FileSink};
 use skep_dockerfile::Platform;
-use skep_engine_api::AgentConnection;
+use skep_engine_api::{AgentConnection, Upload};
 use skep_types::host::RegistryAuth;
 use tokio::sync::watch;
 use tonic::Code;
 
 use crate::failure::{DockerfileText, of_client};
-use crate::files;
 use crate::message::{
     CheckAgentRequest, CredentialsRequest, CredentialsResponse, Empty, GetSecretRequest, GetSecretResponse, SourceInfo,
 };
@@ -21,6 +20,7 @@ use crate::policy::Policies;
 use crate::session::{ClientSession, ClientSessions};
 use crate::tunnel;
 use crate::upload::LazyContext;
+use crate::{content, files};
 
 const GET_SECRET: &str = "/moby.buildkit.secrets.v1.Secrets/GetSecret";
 const CHECK_AGENT: &str = "/moby.sshforward.v1.SSH/CheckAgent";
@@ -146,7 +146,18 @@ impl BuildClient for SessionClient {
         match to {
             FileSink::Directory => files::send_directory(&session, from, output).await,
             FileSink::Archive => files::send_archive(&session, from, output).await,
+            FileSink::File => files::send_file(&session, from, output).await,
         }
+    }
+
+    async fn open_blob(&self, directory: &str, digest: &str) -> Result<Upload, BuildFailure> {
+        let what = format!("read the cache in {directory}");
+        content::open(&self.main(&what).await?, directory, digest).await.map_err(|e| of_client(&what, &e))
+    }
+
+    async fn store_blob(&self, directory: &str, digest: &str, from: &Path) -> Result<(), BuildFailure> {
+        let what = format!("write the cache in {directory}");
+        content::store(&self.main(&what).await?, directory, digest, from).await.map_err(|e| of_client(&what, &e))
     }
 
     async fn permit(&self, source: &str) -> Result<Option<String>, BuildFailure> {

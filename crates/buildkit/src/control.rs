@@ -137,7 +137,11 @@ impl ControlService {
             if let Some(error) = decision.error {
                 return Err(returned(error));
             }
-            let reference = decision.result.and_then(|r| r.reference).map(|r| r.id).unwrap_or_default();
+            let reference = decision
+                .result
+                .and_then(|r| r.reference.or_else(|| r.references?.all.into_values().next()))
+                .map(|r| r.id)
+                .unwrap_or_default();
             if reference.is_empty() {
                 return Ok(BTreeMap::new());
             }
@@ -151,23 +155,25 @@ impl ControlService {
             };
             self.0.plan(build, &frontend).await?
         };
-        let names = outputs
-            .iter()
-            .filter_map(|output| if let BuildResultUse::Image { names } = output { Some(names.join(",")) } else { None });
+        let names = outputs.iter().filter_map(|output| match output {
+            BuildResultUse::Image { names, .. } | BuildResultUse::Archive { names } => Some(names.join(",")),
+            BuildResultUse::Files(_) => None,
+        });
         let names = names.collect::<Vec<_>>().join(",");
         let (SolvedPlan { planned, client }, reporter) = (plan, build.reporter()?);
         warn(&reporter, warnings).await;
-        let built = self.0.builder.run(planned, outputs, client, reporter).await;
+        let built =
+            self.0.builder.run(planned.into_iter().map(|(_, planned)| planned).collect(), outputs, client, reporter).await;
         Ok(facts(built.map_err(|e| status(&e, &build.dockerfile))?, names))
     }
 }
 
 /// Returns the facts about a result under BuildKit's names.
 fn facts(built: Built, names: String) -> BTreeMap<String, String> {
-    let mut out = BTreeMap::new();
+    let mut out = BTreeMap::from_iter(built.cache.map(|descriptor| ("cache.manifest".to_owned(), descriptor)));
     if !built.image.is_empty() {
-        // Both are the ID of the image, as in Docker without containerd's image store.
-        out.insert("containerimage.digest".to_owned(), built.image.clone());
+        // Compose compares it with the ID of its containers' image.
+        out.insert("containerimage.digest".to_owned(), built.digest.unwrap_or_else(|| built.image.clone()));
         out.insert("containerimage.config.digest".to_owned(), built.image);
         if !names.is_empty() {
             out.insert("image.name".to_owned(), names);

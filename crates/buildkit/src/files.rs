@@ -28,7 +28,7 @@ use crate::message::{FileStat, Packet};
 use crate::session::ClientSession;
 
 pub(crate) use receive::receive;
-pub(crate) use send::{send_archive, send_directory};
+pub(crate) use send::{send_archive, send_directory, send_file};
 
 /// Call that transfers files of the client.
 const FILE_SYNC: &str = "/moby.filesync.v1.FileSync/DiffCopy";

@@ -27,7 +27,7 @@ pub(crate) fn build(
         let building = async {
             let planned = builder.plan(order, Arc::clone(&client), reporter.clone()).await?;
             // The progress ends when the last reporter is dropped.
-            builder.run(planned, vec![output], client, reporter).await
+            builder.run(vec![planned], vec![output], client, reporter).await
         };
         let reporting = async {
             let mut updates = updates(events, DockerfileText::default());

@@ -20,6 +20,7 @@ mod bridge;
 mod builds;
 mod client;
 mod codec;
+mod content;
 mod control;
 mod failure;
 mod files;
@@ -53,7 +54,6 @@ use std::sync::Arc;
 
 use skep_build::{BuildClient, BuildService, Builder, Reporter};
 use skep_dockerfile::Platform;
-use skep_engine_api::BuildProgress;
 use tokio::sync::Semaphore;
 use tonic::Status;
 use tonic::service::Routes;
@@ -144,15 +144,15 @@ impl ServerState {
     /// Returns this host as BuildKit describes a builder.
     fn worker(&self) -> WorkerRecord {
         let platform = &self.facts.platform;
-        // Without the label `org.mobyproject.buildkit.worker.snapshotter`, buildx itself rejects outputs and attestations
-        // that need containerd's image store, with a clear message.
+        // Without this label, buildx itself rejects several platforms, exported caches and archives of images.
+        let snapshotter = ("org.mobyproject.buildkit.worker.snapshotter".to_owned(), "overlayfs".to_owned());
         let gateway = self
             .facts
             .host_gateway
             .map(|address| ("org.mobyproject.buildkit.worker.moby.host-gateway-ip".to_owned(), address.to_string()));
         WorkerRecord {
             id: "skep".to_owned(),
-            labels: gateway.into_iter().collect(),
+            labels: gateway.into_iter().chain([snapshotter]).collect(),
             platforms: vec![message::PlatformMessage {
                 architecture: platform.architecture.clone(),
                 os: platform.os.clone(),
@@ -195,6 +195,9 @@ impl ServerState {
         let opened = build.opened().await?;
         let mut options = SolveOptions::read(options, inputs, &opened.entitlements, &self.facts.platform)?;
         options.read_cache(opened.cache.as_ref())?;
+        if options.upload.is_some() && options.orders().len() > 1 {
+            return Err(failure::rejected("a context from standard input can be built for one platform only: unpack it first"));
+        }
         let client = SessionClient {
             dockerfile_at: (options.order.dockerfile_context.clone(), options.order.dockerfile.clone()),
             upload: options.upload.take().map(|id| LazyContext::new(Arc::clone(&self.builder), id)),
@@ -207,8 +210,11 @@ impl ServerState {
     async fn plan(&self, build: &SharedBuild, frontend: &Frontend<'_>) -> Result<SolvedPlan, Status> {
         let (options, client) = self.order(build, frontend).await?;
         let reporter = build.reporter()?;
-        let planned = self.builder.plan(options.order, Arc::clone(&client) as _, reporter.clone()).await;
-        let planned = planned.map_err(|e| status(&e, &build.dockerfile))?;
+        let mut planned = Vec::new();
+        for (platform, order) in options.orders() {
+            let one = self.builder.plan(order, Arc::clone(&client) as _, reporter.clone()).await;
+            planned.push((platform, one.map_err(|e| status(&e, &build.dockerfile))?));
+        }
         // Clients drop warnings that arrive before the first step.
         warn(&reporter, options.warnings).await;
         Ok(SolvedPlan { planned, client })
@@ -237,8 +243,6 @@ impl<'a> Frontend<'a> {
 /// Reports options without an effect.
 async fn warn(reporter: &Reporter, warnings: Vec<String>) {
     for message in warnings {
-        let warning = BuildProgress::Warning { message, lines: None, description: "", url: String::new() };
-        // The client may have stopped reading.
-        let _ = reporter.send(warning).await;
+        skep_build::warn(reporter, message).await;
     }
 }

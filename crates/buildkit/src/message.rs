@@ -244,12 +244,15 @@ pub(crate) struct CacheOptionsEntry {
     /// Kind, such as `registry` or `inline`.
     #[prost(string, tag = "1")]
     pub(crate) kind: String,
+    /// Attributes, such as `ref`.
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub(crate) attrs: BTreeMap<String, String>,
 }
 
 /// A use of a build's result.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct ExporterMessage {
-    /// Kind: `moby`, `local` or `tar`.
+    /// Kind, such as `moby`, `local` or `oci`.
     #[prost(string, tag = "1")]
     pub(crate) kind: String,
     /// Attributes.
@@ -474,9 +477,20 @@ pub(crate) struct BridgeResult {
     /// The files. BuildKit's name is `ref`.
     #[prost(message, optional, tag = "3")]
     pub(crate) reference: Option<BuildReference>,
+    /// Instead, the files for several platforms.
+    #[prost(message, optional, tag = "4")]
+    pub(crate) references: Option<PlatformReferences>,
     /// Facts about the result.
     #[prost(btree_map = "string, bytes", tag = "10")]
     pub(crate) metadata: BTreeMap<String, Vec<u8>>,
+}
+
+/// The results for several platforms.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct PlatformReferences {
+    /// By platform.
+    #[prost(btree_map = "string, message", tag = "1")]
+    pub(crate) all: BTreeMap<String, BuildReference>,
 }
 
 /// Refers to the files of a planned build.

@@ -37,6 +37,9 @@ const LIMITS: [(&str, &str); 9] = [
     ("cpusetmems", "cpuset-mems"),
 ];
 
+/// Max platforms of a build. The official images have up to ten.
+const MAX_PLATFORMS: usize = 32;
+
 /// True for a frontend that is built in.
 pub(crate) fn is_own_frontend(image: &str) -> bool {
     let own = ["docker.io/docker/dockerfile", "docker.io/docker/dockerfile-upstream"];
@@ -48,6 +51,8 @@ pub(crate) fn is_own_frontend(image: &str) -> bool {
 pub(crate) struct SolveOptions {
     /// The build.
     pub(crate) order: Order,
+    /// The requested platforms. The order has the first.
+    platforms: Vec<Platform>,
     /// Sessions for single directories, by the name of the directory.
     pub(crate) sessions: BTreeMap<String, String>,
     /// ID of the main context, if the client sends it as an archive.
@@ -133,7 +138,10 @@ impl SolveOptions {
                 None => value.clone_into(&mut order.remote),
             },
             "target" => value.clone_into(&mut order.request.target),
-            "platform" if !value.is_empty() => order.request.platform = Some(platform(value)?),
+            "platform" if !value.is_empty() => {
+                self.platforms = platforms(value)?;
+                order.request.platform = self.platforms.first().cloned();
+            }
             "no-cache" if value.is_empty() => order.request.fresh = Fresh::All,
             // Names of stages are case-insensitive.
             "no-cache" => order.request.fresh = Fresh::Stages(value.split(',').map(str::to_lowercase).collect::<BTreeSet<_>>()),
@@ -153,9 +161,12 @@ impl SolveOptions {
                 order.limits.extend(limits.map(|limit| (key.to_owned(), limit.to_owned())));
             }
             "requestid" => value.clone_into(&mut self.question),
-            "cache-imports" | "cache-from" if !matches!(value, "" | "null" | "[]") => self.warn_of_cache_import(),
-            // Empty values are defaults. Frontends name optional features that they could use; builds do not depend on them.
-            "filename" | "platform" | "cache-imports" | "cache-from" | "frontend.caps" => {}
+            "cache-from" => {
+                let names = value.split(',').filter(|name| !name.is_empty());
+                names.for_each(|name| order.caches.import("registry", [("ref".to_owned(), name.to_owned())].into()));
+            }
+            // Empty values are defaults. `Control/Solve` has the same imports. Builds do not depend on the features that frontends name.
+            "filename" | "platform" | "cache-imports" | "frontend.caps" => {}
             "multi-platform" if !matches!(value, "true" | "1") => {}
             // The image of the frontend (`BUILDKIT_SYNTAX`), and the complete value.
             "source" if is_own_frontend(value) => {}
@@ -219,27 +230,30 @@ impl SolveOptions {
         }
     }
 
-    fn warn_of_cache_import(&mut self) {
-        let text = "CacheImport: Skep does not import caches (--cache-from); the build uses the cache of this host";
-        if !self.warnings.iter().any(|w| w == text) {
-            self.warnings.push(text.to_owned());
-        }
+    /// Adds the caches outside of this host.
+    pub(crate) fn read_cache(&mut self, cache: Option<&CacheOptions>) -> Result<(), Status> {
+        let Some(CacheOptions { exports, imports }) = cache else { return Ok(()) };
+        let caches = &mut self.order.caches;
+        imports.iter().for_each(|entry| caches.import(&entry.kind, entry.attrs.clone()));
+        exports.iter().try_for_each(|entry| caches.export(&entry.kind, entry.attrs.clone())).map_err(|e| rejected(e.message))
     }
 
-    /// Adds warnings about caches outside of this host. An export other than `inline`, which only adds hints to the image, is
-    /// an error.
-    pub(crate) fn read_cache(&mut self, cache: Option<&CacheOptions>) -> Result<(), Status> {
-        let Some(cache) = cache else { return Ok(()) };
-        if let Some(other) = cache.exports.iter().find(|e| e.kind != "inline") {
-            return Err(unsupported(format_args!("the cache exporter {}", other.kind)));
-        }
-        if !cache.exports.is_empty() {
-            self.warnings.push("CacheExport: Skep does not add cache metadata to images (type=inline)".to_owned());
-        }
-        if !cache.imports.is_empty() {
-            self.warn_of_cache_import();
-        }
-        Ok(())
+    /// Returns the build for each platform. A context with the name `NAME::PLATFORM` belongs to one of them.
+    pub(crate) fn orders(&self) -> Vec<(Platform, Order)> {
+        let order_for = |requested: Option<&Platform>| {
+            let mut order = self.order.clone();
+            let own = requested.unwrap_or(&order.request.build_platform).clone();
+            order.request.platform = requested.cloned();
+            for (key, context) in &self.order.request.contexts {
+                let Some((name, only)) = key.split_once("::") else { continue };
+                order.request.contexts.remove(key);
+                if platform(only).is_ok_and(|only| only == own) {
+                    order.request.contexts.insert(name.to_owned(), context.clone());
+                }
+            }
+            (own, order)
+        };
+        if self.platforms.is_empty() { vec![order_for(None)] } else { self.platforms.iter().map(Some).map(order_for).collect() }
     }
 }
 
@@ -263,11 +277,23 @@ fn build_of(definition: &Definition) -> Option<String> {
     }
 }
 
+/// Parses a list of platforms, and leaves out repeated ones.
+fn platforms(text: &str) -> Result<Vec<Platform>, Status> {
+    let mut all = Vec::new();
+    for one in text.split(',').map(platform) {
+        let one = one?;
+        if !all.contains(&one) {
+            all.push(one);
+        }
+        if all.len() > MAX_PLATFORMS {
+            return Err(rejected(format!("a build can have at most {MAX_PLATFORMS} platforms")));
+        }
+    }
+    Ok(all)
+}
+
 /// Parses a platform such as `linux/arm64/v8`.
 pub(crate) fn platform(text: &str) -> Result<Platform, Status> {
-    if text.contains(',') {
-        return Err(unsupported("a build for several platforms"));
-    }
     let invalid = || rejected(format!("{text:?} is an invalid platform: use OS/ARCH, such as linux/amd64"));
     let mut parts = text.split('/');
     let first = parts.next().unwrap_or_default();
@@ -396,19 +422,17 @@ mod tests {
             let error = read(&[(key, value)]).unwrap_err();
             assert!(error.message().contains(key.trim_start_matches("context:")), "{error}");
         }
-        assert!(read(&[("platform", "linux/amd64,linux/arm64")]).unwrap_err().message().contains("several platforms"));
         assert!(read(&[("add-hosts", "a=b")]).is_err());
     }
 
     #[test]
-    fn cache_options_are_warnings() {
-        let mut options = read(&[("cache-imports", r#"[{"Type":"registry"}]"#)]).unwrap();
-        assert_eq!(options.warnings.len(), 1);
-        let entry = |kind: &str| crate::message::CacheOptionsEntry { kind: kind.to_owned() };
-        let cache = CacheOptions { exports: vec![entry("inline")], imports: vec![entry("registry")] };
-        options.read_cache(Some(&cache)).unwrap();
-        assert_eq!(options.warnings.len(), 2);
-        assert!(options.read_cache(Some(&CacheOptions { exports: vec![entry("registry")], ..cache })).is_err());
+    fn each_platform_gets_an_order_with_its_contexts() {
+        let options = [("platform", "linux/amd64,linux/arm64,amd64"), ("context:a::linux/arm64", "docker-image://b")];
+        let orders = read(&options).unwrap().orders();
+        let shown =
+            orders.iter().map(|(platform, order)| format!("{platform} {:?}", Vec::from_iter(order.request.contexts.keys())));
+        assert_eq!(Vec::from_iter(shown), ["linux/amd64 []", "linux/arm64 [\"a\"]"]);
+        assert!(orders.iter().all(|(platform, order)| order.request.platform.as_ref() == Some(platform)));
     }
 
     #[test]

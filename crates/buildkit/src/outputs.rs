@@ -1,27 +1,24 @@
 //! Reads the outputs of a build.
 
-use skep_build::{BuildResultUse, FileSink};
+use skep_build::{BuildResultUse, FileSink, Push};
 use tonic::Status;
 
 use crate::failure::unsupported;
 use crate::message::{ExporterMessage, SolveRequest};
 
-/// Options of images that change nothing: the image is always stored and unpacked in this daemon, and the client itself pushes it after the
-/// build.
-const SILENT: [&str; 4] = ["push", "load", "unpack", "store"];
+/// Options of images that change nothing: the image is always stored and unpacked in this daemon.
+const SILENT: [&str; 4] = ["load", "unpack", "store", "prefer-image-digest"];
 /// Options of images that only other image stores can apply. Docker also accepts them without an effect.
-const IGNORED: [&str; 13] = [
+const IGNORED: [&str; 11] = [
     "buildinfo",
     "buildinfo-attrs",
     "compression",
     "compression-level",
     "dangling-name-prefix",
     "force-compression",
-    "name-canonical",
     "oci-artifact",
     "oci-mediatypes",
     "prefer-nondist-layers",
-    "push-by-digest",
     "registry.insecure",
     "rewrite-timestamp",
 ];
@@ -50,7 +47,7 @@ impl Outputs {
     fn output(&mut self, exporter: &ExporterMessage) -> Result<BuildResultUse, Status> {
         let rejected = |key: &str, value: &str| Err(unsupported(format_args!("the output option {key}={value}")));
         let sink = match exporter.kind.as_str() {
-            "moby" | "image" => None,
+            "moby" | "image" | "oci" | "docker" => None,
             "local" => Some(FileSink::Directory),
             "tar" => Some(FileSink::Archive),
             other => return Err(unsupported(format_args!("the output type {other}"))),
@@ -61,11 +58,17 @@ impl Outputs {
                 None => Ok(BuildResultUse::Files(sink)),
             };
         }
+        let is_archive = matches!(exporter.kind.as_str(), "oci" | "docker");
+        let is_on = |key: &str| exporter.attrs.get(key).is_some_and(|value| !matches!(value.as_str(), "false" | "0"));
         let mut names = Vec::new();
         for (key, value) in &exporter.attrs {
             let is_annotation = key.starts_with("annotation");
             match key.as_str() {
                 "name" => names = value.split(',').filter(|n| !n.is_empty()).map(str::to_owned).collect(),
+                // A directory instead of an archive.
+                "tar" if is_archive && !is_on(key) => return rejected(key, value),
+                "tar" | "dest" | "oci-mediatypes" if is_archive => {}
+                "push" | "push-by-digest" | "name-canonical" if !is_archive => {}
                 key if SILENT.contains(&key) => {}
                 _ if matches!(value.as_str(), "false" | "0") => {}
                 key if is_annotation || IGNORED.contains(&key) => {
@@ -79,7 +82,13 @@ impl Outputs {
                 _ => return rejected(key, value),
             }
         }
-        Ok(BuildResultUse::Image { names })
+        let push = match (is_on("push"), is_on("push-by-digest")) {
+            (false, _) => Push::No,
+            (true, _) if names.is_empty() => return Err(crate::failure::rejected("tag is needed when pushing to registry")),
+            (true, false) => Push::Tags,
+            (true, true) => Push::Digest,
+        };
+        Ok(if is_archive { BuildResultUse::Archive { names } } else { BuildResultUse::Image { names, push } })
     }
 }
 
@@ -105,7 +114,7 @@ mod tests {
         assert_eq!(
             image.outputs,
             [
-                BuildResultUse::Image { names },
+                BuildResultUse::Image { names, push: Push::Tags },
                 BuildResultUse::Files(FileSink::Archive),
                 BuildResultUse::Files(FileSink::Directory)
             ]
@@ -131,6 +140,7 @@ mod tests {
             Err("the output option novelty=1 is not supported by Skep".to_owned())
         );
         assert!(of(&[exporter("tar", &[("compression", "zstd")])]).unwrap_err().contains("compression=zstd"));
-        assert!(of(&[exporter("oci", &[])]).unwrap_err().contains("the output type oci"));
+        assert!(of(&[exporter("oci", &[("tar", "false")])]).unwrap_err().contains("tar=false"));
+        assert!(of(&[exporter("novelty", &[])]).unwrap_err().contains("the output type novelty"));
     }
 }

@@ -60,7 +60,7 @@ impl BuildKit for BuildKitServer {
             (order, names, client)
         };
         let output = match output {
-            BuildOutput::Image => BuildResultUse::Image { names },
+            BuildOutput::Image => BuildResultUse::Image { names, push: skep_build::Push::No },
             BuildOutput::Files => BuildResultUse::Files(FileSink::Directory),
             BuildOutput::Archive => BuildResultUse::Files(FileSink::Archive),
         };

@@ -22,7 +22,7 @@ const OPTIONS: [(&str, &str); 5] = [
 /// Lists with the option for each of their items.
 const LISTS: [(&str, &str); 4] =
     [("no_cache_filter", "--no-cache-filter"), ("tags", "--tag"), ("platforms", "--platform"), ("entitlements", "--allow")];
-/// Settings that have no counterpart. The cache of the daemon replaces `cache_from` and `cache_to`, which change no result.
+/// Settings that have no counterpart.
 const UNSUPPORTED: [&str; 2] = ["privileged", "ssh"];
 
 /// An image that is built for a service.
@@ -38,6 +38,8 @@ pub struct ServiceBuild {
     pub context: String,
     /// Options for the command `build`, without the context.
     pub options: Vec<String>,
+    /// Values of `--cache-to`. They are no options, because not each build of the service may write them.
+    pub cache_to: Vec<String>,
     /// Text of the Dockerfile, if the Compose file contains it.
     pub dockerfile: Option<String>,
 }
@@ -77,6 +79,7 @@ impl Project {
                 position: build.key_at.clone(),
                 context: reader.place(text("context").as_deref().unwrap_or(".")),
                 options,
+                cache_to: reader.caches("cache_to").map(|cache| ignoring_errors(&cache)).collect(),
                 dockerfile: text("dockerfile_inline"),
             });
         }
@@ -125,7 +128,21 @@ pub(crate) fn is_address(place: &str) -> bool {
     place.contains("://") || place.starts_with("git@") || place.starts_with("github.com/")
 }
 
+/// A deploy does not depend on a cache.
+fn ignoring_errors(cache: &str) -> String {
+    let start = if cache.contains('=') { "" } else { "type=registry,ref=" };
+    format!("ignore-error=true,{start}{cache}")
+}
+
 impl BuildReader<'_> {
+    /// Returns the caches in registries and images. As the specification says, those of other types are left out.
+    fn caches(&self, key: &str) -> impl Iterator<Item = String> {
+        let is_known = |cache: &String| {
+            !cache.contains('=') || cache.split(',').any(|part| matches!(part.trim(), "type=registry" | "type=inline"))
+        };
+        self.build.get(key).map(YamlNode::items).unwrap_or_default().iter().filter_map(YamlNode::scalar).filter(is_known)
+    }
+
     /// Returns an absolute path, or an address unchanged.
     fn place(&self, text: &str) -> String {
         let paths = Paths { base: self.directory, home: None, raw: false };
@@ -143,6 +160,7 @@ impl BuildReader<'_> {
             let items = self.build.get(key).map(YamlNode::items).unwrap_or_default();
             items.iter().filter_map(YamlNode::scalar).for_each(|value| add(flag, value));
         }
+        self.caches("cache_from").for_each(|cache| add("--cache-from", cache));
         if let Some(file) = scalar("dockerfile") {
             let context = scalar("context").unwrap_or_else(|| ".".to_owned());
             // The daemon looks for the file if it fetches the context.

@@ -51,6 +51,10 @@ pub struct BuildOrder {
     pub no_cache: bool,
     /// Stages whose steps use no cached results.
     pub fresh_stages: Vec<String>,
+    /// Caches to read, in the form of `--cache-from`.
+    pub cache_from: Vec<String>,
+    /// Caches to write, in the form of `--cache-to`.
+    pub cache_to: Vec<String>,
     /// Additional contexts by name: an image (`docker-image://…`), an address, or `local:FOLDER` with a folder of the archive.
     pub contexts: BTreeMap<String, String>,
     /// The archive has a folder for each context. That of the main one is `context`. The folder `dockerfile` is for a Dockerfile

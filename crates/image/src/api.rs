@@ -233,7 +233,7 @@ impl Images for LocalImages {
                     Some(found) => found,
                     None => images.store.find(&reference, platform.as_ref(), &auth).await?,
                 };
-                images.store.pull_found(found, &sender).await?;
+                images.store.pull_found(found.with_attestations(), &sender).await?;
                 images.publish("pull", &familiar(&reference), &repository(&reference));
             }
             Ok(())

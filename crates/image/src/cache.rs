@@ -110,7 +110,10 @@ impl Cache {
     /// Records that layers are on disk.
     pub(crate) fn synced(&self, written: &BTreeSet<String>) -> Result<()> {
         self.change(|entries| {
-            entries.values_mut().filter(|entry| written.contains(&entry.diff_id)).for_each(|entry| entry.boot.clear());
+            entries
+                .values_mut()
+                .filter(|entry| written.contains(&entry.diff_id) || written.contains(&entry.blob))
+                .for_each(|entry| entry.boot.clear());
         })
     }
 
@@ -180,15 +183,17 @@ impl ImageStore {
     /// # Errors
     /// The index cannot be written.
     pub fn cache_put(&self, key: &str, description: &str, layer: &ImageLayer) -> Result<()> {
+        let is_fresh = [&layer.diff_id, &layer.blob].iter().any(|digest| lock(&self.fresh).contains(*digest));
         let entry = CacheEntry {
             description: description.to_owned(),
             blob: layer.blob.clone(),
             diff_id: layer.diff_id.clone(),
             size: layer.size,
             created: layer.created,
-            last_used: layer.created,
+            // An imported layer may be much older.
+            last_used: clock::now(),
             uses: 0,
-            boot: if lock(&self.fresh).contains(&layer.diff_id) { self.boot.clone() } else { String::new() },
+            boot: if is_fresh { self.boot.clone() } else { String::new() },
         };
         let dropped = self.cache.change(|entries| {
             let mut dropped = Vec::from_iter(entries.insert(self.stored_key(key), entry));

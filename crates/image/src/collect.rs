@@ -15,6 +15,7 @@ use skep_types::sync::lock;
 use crate::error::Result;
 use crate::files::{remove, take_out};
 use crate::index::StoredImage;
+use crate::indexes::StoredIndex;
 use crate::store::ImageStore;
 
 /// Number of leases by digest.
@@ -49,6 +50,7 @@ impl Lease {
     pub(crate) fn hold_image(&self, id: &str, image: &StoredImage) {
         let layers = image.layers.iter().flat_map(|layer| [&layer.blob, &layer.diff_id]);
         layers.map(String::as_str).chain([id, image.manifest.as_str()]).for_each(|digest| self.hold(digest));
+        image.index.iter().flat_map(StoredIndex::blobs).for_each(|digest| self.hold(digest));
     }
 
     /// Ends the lease and deletes what nothing uses any more. Returns when the files are deleted.

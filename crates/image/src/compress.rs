@@ -94,7 +94,7 @@ impl ImageStore {
     }
 
     /// Stores a compressed copy of a blob. Returns its digest and size.
-    fn compress(&self, blob: &str, lease: &Lease) -> Result<(String, u64)> {
+    pub(crate) fn compress(&self, blob: &str, lease: &Lease) -> Result<(String, u64)> {
         let failed = |e: io::Error| ImageError::io("compress layer", blob, e);
         let mut meter = Meter::new(self.blobs.writer()?, u64::MAX).map_err(failed)?;
         gzip(self.blobs.open_blob(blob)?, &mut meter).map_err(failed)?;

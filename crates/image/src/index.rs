@@ -11,8 +11,9 @@ use skep_archive::record;
 use crate::durable::Unsynced;
 use crate::error::{ImageError, Result};
 use crate::files::{rename, write_record};
+use crate::indexes::StoredIndex;
 use skep_types::Time;
-use skep_types::reference::{Reference, familiar};
+use skep_types::reference::{Reference, familiar, valid_digest};
 
 /// Layer of an image.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +33,9 @@ pub(crate) struct StoredImage {
     pub(crate) media_type: String,
     /// Layers, bottom first.
     pub(crate) layers: Vec<LayerDigests>,
+    /// The index with which the image arrived last.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) index: Option<StoredIndex>,
 }
 
 /// All images and their names.
@@ -127,6 +131,12 @@ impl Index {
         if self.images.contains_key(text) {
             return Ok(text.to_owned());
         }
+        // After a push, buildx reports the digest of the manifest as the ID.
+        if valid_digest(text)
+            && let Some(id) = self.with_digest(text).filter(|id| !self.is_sent(id))
+        {
+            return Ok(id.clone());
+        }
         let hex = text.strip_prefix("sha256:").unwrap_or(text);
         let parsed = Reference::parse(text);
         if let Ok(name) = &parsed {
@@ -169,12 +179,15 @@ impl Index {
         self.tags.get(&format!("{}:{}", name.name(), name.tag.as_deref()?))
     }
 
-    /// Finds an image by its manifest if it has a tag in the repository. Images from archives have no digest references.
+    /// Finds an image by its manifest or index if it has a tag in the repository. Images from archives have no digest references.
     fn loaded(&self, name: &Reference) -> Option<&String> {
         let (digest, repository) = (name.digest.as_ref()?, name.name());
         let is_in = |full: &String| full.rsplit_once(':').is_some_and(|(name, _)| name == repository);
         let ids = self.tags.iter().filter(|(full, _)| is_in(full)).map(|(_, id)| id);
-        ids.into_iter().find(|id| self.images.get(*id).is_some_and(|image| image.manifest == *digest))
+        let has_it = |image: &StoredImage| {
+            image.manifest == *digest || image.index.as_ref().is_some_and(|index| index.digest == *digest)
+        };
+        ids.into_iter().find(|id| self.images.get(*id).is_some_and(has_it))
     }
 
     /// Returns the names of an image in short form: tags and digest references.
@@ -260,6 +273,7 @@ impl Index {
             out.insert(id.as_str());
             out.insert(image.manifest.as_str());
             out.extend(image.layers.iter().map(|l| l.blob.as_str()));
+            out.extend(image.index.iter().flat_map(StoredIndex::blobs));
         }
         // The index from which an image was pulled.
         out.extend(self.digests.keys().filter_map(|full| full.split_once('@')).map(|(_, digest)| digest));

@@ -57,6 +57,26 @@ impl ImageLayer {
     }
 }
 
+/// Parses the names for a new image.
+pub(crate) fn new_names(names: &[String]) -> Result<Vec<Reference>> {
+    let names: Vec<Reference> =
+        names.iter().map(|name| Ok(Reference::parse(name)?.with_default_tag())).collect::<Result<_>>()?;
+    match names.iter().find(|name| name.digest.is_some()) {
+        Some(name) => Err(ImageError::Rejected(format!("{name}: an image cannot be given a name with a digest"))),
+        None => Ok(names),
+    }
+}
+
+/// Returns a configuration in which `rootfs` has these layers.
+pub(crate) fn with_layers(config: &[u8], layers: &[ImageLayer]) -> Result<Vec<u8>> {
+    let wrong = |why: &str| ImageError::invalid("configuration", why);
+    let mut config: Value = serde_json::from_slice(config).map_err(|e| wrong(&e.to_string()))?;
+    let fields = config.as_object_mut().ok_or_else(|| wrong("it is not a JSON object"))?;
+    let diff_ids: Vec<&str> = layers.iter().map(|layer| layer.diff_id.as_str()).collect();
+    fields.insert("rootfs".to_owned(), json!({"type": "layers", "diff_ids": diff_ids}));
+    Ok(config.to_string().into_bytes())
+}
+
 impl ImageStore {
     /// Stores the writable layer of a container that is no longer mounted. The directory belongs to the store from now on: it
     /// becomes the layer, or it is deleted. Blocks until the layer is complete.
@@ -204,17 +224,8 @@ impl ImageStore {
     }
 
     fn make_image(&self, config: &[u8], layers: &[ImageLayer], names: &[String], lease: &Lease) -> Result<String> {
-        let names: Vec<Reference> =
-            names.iter().map(|name| Ok(Reference::parse(name)?.with_default_tag())).collect::<Result<_>>()?;
-        if let Some(name) = names.iter().find(|name| name.digest.is_some()) {
-            return Err(ImageError::Rejected(format!("{name}: an image cannot be given a name with a digest")));
-        }
-        let wrong = |why: &str| ImageError::invalid("configuration", why);
-        let mut config: Value = serde_json::from_slice(config).map_err(|e| wrong(&e.to_string()))?;
-        let fields = config.as_object_mut().ok_or_else(|| wrong("it is not a JSON object"))?;
-        let diff_ids: Vec<&str> = layers.iter().map(|layer| layer.diff_id.as_str()).collect();
-        fields.insert("rootfs".to_owned(), json!({"type": "layers", "diff_ids": diff_ids}));
-        let bytes = config.to_string().into_bytes();
+        let names = new_names(names)?;
+        let bytes = with_layers(config, layers)?;
         let id = self.blobs.put(&bytes, lease)?;
         let describe = |layer: &ImageLayer| self.describe_layer(layer.blob.clone(), self.blobs.size(&layer.blob));
         let layers = layers.iter().map(describe).collect::<Result<Vec<_>>>()?;

@@ -14,6 +14,8 @@ use crate::config::{Descriptor, Document, ImageConfig, ImageManifest, Index, OCI
 use crate::digest::digest_of;
 use crate::error::{ImageError, Result};
 use crate::index::{StoredImage, familiar_full};
+use crate::indexes::StoredIndex;
+use crate::layers::LayerStore;
 use crate::platform::choose;
 use crate::store::ImageStore;
 
@@ -46,8 +48,8 @@ pub(crate) fn is_selected(platforms: &[Platform], own: &Platform) -> bool {
 /// Selection of images for an archive: those of a name, the usual one first, or an image without a name.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct SelectedImages {
-    name: Option<String>,
-    images: Vec<(String, StoredImage)>,
+    pub(crate) name: Option<String>,
+    pub(crate) images: Vec<(String, StoredImage)>,
 }
 
 /// A file of an archive.
@@ -67,7 +69,7 @@ impl ImageStore {
     /// Adds the images of an entry that are for the platforms. Returns their name, or the ID of an image without one.
     pub(crate) fn load_entry(&self, entry: &Descriptor, platforms: &[Platform], lease: &Lease) -> Result<Option<String>> {
         let name = name_of(entry);
-        let mut first = None;
+        let mut ids = Vec::new();
         for (digest, manifest) in self.entry_manifests(entry, lease)? {
             let config: ImageConfig = self.parse_blob(&manifest.config.digest, "configuration", lease)?;
             if !is_selected(platforms, &config.platform()) {
@@ -76,19 +78,41 @@ impl ImageStore {
             if config.rootfs.diff_ids.len() != manifest.layers.len() {
                 return Err(ImageError::invalid("archive", "configuration and manifest name different layers"));
             }
+            let index = self.stored_index();
+            // An index needs its own manifest, also for an image that the store has with another one.
+            let replaces = digest != entry.digest
+                && index.images.get(&manifest.config.digest).is_some_and(|known| known.manifest != digest);
             for (layer, diff_id) in manifest.layers.iter().zip(&config.rootfs.diff_ids) {
                 lease.hold(&layer.digest);
                 self.layers.add(&self.blobs, &layer.digest, Some(diff_id), lease)?;
+                if replaces && !index.has_layer(&layer.digest, diff_id) {
+                    LayerStore::check(&self.blobs, &layer.digest, diff_id)?;
+                }
             }
             let media_type = if manifest.media_type.is_empty() { OCI_MANIFEST } else { manifest.media_type.as_str() };
-            let names = if first.is_none() { name.as_slice() } else { &[] };
+            if replaces {
+                self.adopt(&manifest, &digest, media_type, &[], Some(&entry.digest))?;
+            }
+            let names = if ids.is_empty() { name.as_slice() } else { &[] };
             let id = self.adopt(&manifest, &digest, media_type, names, None)?;
-            if let (Some(_), Some(name)) = (&first, &name) {
+            if !ids.is_empty()
+                && let Some(name) = &name
+            {
                 self.name_variant(&id, name, &entry.digest)?;
             }
-            first.get_or_insert(id);
+            ids.push(id);
         }
-        Ok(first.map(|id| name.map_or(id, |name| name.to_string())))
+        if let Document::Index(index) = self.parse_blob(&entry.digest, "manifest", lease)? {
+            let mut stored = StoredIndex::new(&entry.digest);
+            for attestation in index.manifests.iter().filter(|entry| entry.is_attestation() && self.blobs.has(&entry.digest)) {
+                let manifest: ImageManifest = self.parse_blob(&attestation.digest, "attestation", lease)?;
+                if manifest.blobs().all(|blob| self.blobs.has(&blob.digest)) {
+                    stored.attached.extend(manifest.blobs().chain([attestation]).map(|blob| blob.digest.clone()));
+                }
+            }
+            self.note_index(&ids, &stored)?;
+        }
+        Ok(ids.into_iter().next().map(|id| name.map_or(id, |name| name.to_string())))
     }
 
     /// Returns the manifests of an entry, that for this host first.
@@ -97,9 +121,8 @@ impl ImageStore {
             Document::Manifest(manifest) => return Ok(vec![(entry.digest.clone(), manifest)]),
             Document::Index(index) => index,
         };
-        // An archive may contain only some of the platforms. Attestations have the platform "unknown".
-        let is_image = |m: &Descriptor| m.platform.as_ref().is_none_or(|platform| platform.os != "unknown");
-        index.manifests.retain(|m| is_image(m) && self.blobs.has(&m.digest));
+        // An archive may contain only some of the platforms.
+        index.manifests.retain(|m| !m.is_attestation() && self.blobs.has(&m.digest));
         let usual = choose(&index.manifests, None).map(|m| m.digest.clone());
         index.manifests.sort_by_key(|m| Some(&m.digest) != usual.as_ref());
         let mut all = Vec::new();
@@ -180,7 +203,6 @@ impl ImageStore {
     /// # Errors
     /// An image does not exist, or the writer fails.
     pub fn save_for(self: &Arc<Self>, references: &[String], platforms: &[Platform], out: impl Write) -> Result<()> {
-        let failed = |e: io::Error| ImageError::io("write", "archive", e);
         // An image that is removed meanwhile is still written completely.
         let lease = self.lease();
         let mut groups: Vec<SelectedImages> = Vec::new();
@@ -203,10 +225,20 @@ impl ImageStore {
             .collect();
         groups.retain(|group| group.name.is_some() || !group.images.iter().any(|(id, _)| named.contains(id)));
 
+        self.write_archive(&groups, out)
+    }
+
+    /// Writes images that the caller has leased.
+    pub(crate) fn write_archive(&self, groups: &[SelectedImages], out: impl Write) -> Result<()> {
+        let failed = |e: io::Error| ImageError::io("write", "archive", e);
         let (mut archive, mut written) = (tar::Builder::new(out), BTreeSet::new());
-        for (id, image) in groups.iter().flat_map(|group| &group.images) {
-            let layers = image.layers.iter().map(|layer| &layer.blob);
-            for digest in [id, &image.manifest].into_iter().chain(layers) {
+        for SelectedImages { images, .. } in groups {
+            let own = images
+                .iter()
+                .flat_map(|(id, image)| [id, &image.manifest].into_iter().chain(image.layers.iter().map(|layer| &layer.blob)));
+            for digest in
+                own.map(String::as_str).chain(self.whole_index(images).into_iter().flat_map(|(_, index)| index.blobs()))
+            {
                 if written.insert(digest) {
                     let mut header = header(self.blobs.size(digest));
                     archive.append_data(&mut header, blob_path(digest), self.blobs.open_blob(digest)?).map_err(failed)?;
@@ -216,14 +248,16 @@ impl ImageStore {
         let mut layout = Index { schema_version: 2, media_type: OCI_INDEX.to_owned(), manifests: Vec::new() };
         // Older versions of Docker read this format, which has one platform for each name.
         let mut older: BTreeMap<&str, SavedImage> = BTreeMap::new();
-        for SelectedImages { name, images } in &groups {
+        for SelectedImages { name, images } in groups {
             let mut entries = Vec::new();
             for (id, image) in images {
                 let size = self.blobs.size(&image.manifest);
                 let platform = Some(self.config(id)?.platform()).filter(|_| images.len() > 1);
                 entries.push(Descriptor { platform, ..descriptor(&image.media_type, image.manifest.clone(), size) });
             }
-            if entries.len() > 1 {
+            if let Some((top, _)) = self.whole_index(images) {
+                entries = vec![top];
+            } else if entries.len() > 1 {
                 let all = Index { schema_version: 2, media_type: OCI_INDEX.to_owned(), manifests: entries };
                 let bytes = serde_json::to_vec(&all).map_err(|e| failed(e.into()))?;
                 let digest = digest_of(&bytes);

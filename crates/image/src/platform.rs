@@ -27,7 +27,7 @@ pub fn parse_platform(text: &str) -> Result<Platform> {
 }
 
 /// Returns how well this host can run a platform: 0 is best, `None` means not at all.
-fn rank(platform: &Platform) -> Option<usize> {
+pub(crate) fn rank(platform: &Platform) -> Option<usize> {
     let platform = platform.normalised();
     let known = SUPPORTED.iter().position(|s| *s == (platform.architecture.as_str(), platform.variant.as_str()));
     known.filter(|_| platform.os == "linux")

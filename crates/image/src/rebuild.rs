@@ -97,7 +97,7 @@ impl ImageStore {
         let layers =
             manifest.layers.into_iter().zip(diff_ids).map(|(layer, diff_id)| LayerDigests { blob: layer.digest, diff_id });
         let media_type = Some(manifest.media_type).filter(|text| !text.is_empty()).unwrap_or_else(|| OCI_MANIFEST.to_owned());
-        Some((manifest.config.digest, StoredImage { manifest: digest, media_type, layers: layers.collect() }))
+        Some((manifest.config.digest, StoredImage { manifest: digest, media_type, layers: layers.collect(), index: None }))
     }
 }
 

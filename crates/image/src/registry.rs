@@ -26,8 +26,8 @@ pub(crate) use client::{LIMITED, Unreachable};
 pub(crate) use connect::Clients;
 pub use download::RemoteFile;
 pub(crate) use fetch::BlobTransfer;
-pub(crate) use pull::MAX_LAYERS;
 pub use pull::PendingPull;
+pub(crate) use pull::{MAX_LAYERS, RemoteImage};
 pub(crate) use push::Uploads;
 
 /// Max size in bytes of a manifest, configuration or other document. Real ones are much smaller.

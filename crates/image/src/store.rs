@@ -22,9 +22,10 @@ use crate::config::{ImageConfig, ImageManifest};
 use crate::durable::boot;
 use crate::error::{ImageError, Result};
 use crate::index::{Index, LayerDigests, StoredImage, familiar_full, full_tag};
+use crate::indexes::StoredIndex;
 use crate::layers::LayerStore;
 use crate::owner::ImageOwner;
-use crate::platform::is_native;
+use crate::platform::{is_native, rank};
 use crate::registry::{Clients, RegistryOptions, Uploads};
 use crate::resolve::ResolvedImages;
 use crate::sharing::Sharing;
@@ -327,6 +328,11 @@ impl ImageStore {
         self.config(id).is_ok_and(|config| is_native(&config.platform()))
     }
 
+    /// Returns how well this host can run an image. Less is better.
+    pub(crate) fn rank(&self, id: &str) -> usize {
+        self.config(id).ok().and_then(|config| rank(&config.platform())).unwrap_or(usize::MAX)
+    }
+
     /// Returns the tags of a repository on this host, as full names.
     ///
     /// # Errors
@@ -404,8 +410,14 @@ impl ImageStore {
         let config = self.config(&id)?;
         let pairs = manifest.layers.iter().zip(&config.rootfs.diff_ids);
         let layers = pairs.map(|(l, d)| LayerDigests { blob: l.digest.clone(), diff_id: d.clone() }).collect();
-        let image = StoredImage { manifest: manifest_digest.to_owned(), media_type: media_type.to_owned(), layers };
+        let mut image =
+            StoredImage { manifest: manifest_digest.to_owned(), media_type: media_type.to_owned(), layers, index: None };
         self.change(|index| {
+            let known = index.images.get(&id).and_then(|known| known.index.clone());
+            image.index = match pulled.filter(|top| *top != manifest_digest) {
+                Some(top) if known.as_ref().is_none_or(|known| known.digest != top) => Some(StoredIndex::new(top)),
+                _ => known,
+            };
             // A pulled manifest replaces one that was created for an archive. The reverse happens only if blobs are missing.
             if pulled.is_some() || index.images.get(&id).is_none_or(|known| !self.has_blobs(&id, known)) {
                 index.images.insert(id.clone(), image);

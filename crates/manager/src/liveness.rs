@@ -264,12 +264,13 @@ impl<'a> LivenessView<'a> {
         changed
     }
 
-    /// True if the fault is probably that others cannot connect to this leader: a manager would be down although it stores the log, and
-    /// all other nodes are silent, too.
+    /// True if the fault is probably that others cannot connect to this leader: all other nodes are silent, although a manager among
+    /// them stores the log.
     fn is_unreachable(&self, changed: &[Node], answers: impl Fn(u64) -> bool) -> bool {
         let is_alive =
             |node: &Node| node.description.stop.is_none() && node.manager.as_ref().is_some_and(|m| answers(m.raft_id));
-        changed.iter().any(|node| node.state == NodeState::Down && is_alive(node))
+        changed.iter().any(|node| node.state == NodeState::Down)
+            && self.store.managers().any(|node| node.id != self.own && is_alive(node))
             && self.store.nodes().all(|node| node.id == self.own || self.evidence(node).data >= RECENT)
     }
 

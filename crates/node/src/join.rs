@@ -180,7 +180,10 @@ async fn found(shared: &Arc<NodeContext>, r: InitRequest) -> Result<RunningNode,
         return Err(internal("init", e));
     }
     disk.managers = vec![(node, disk.advertise.clone())];
-    finish(shared, disk, keys, tls, Some(part)).await
+    let running = finish(shared, disk, keys, tls, Some(part)).await?;
+    // Clients list the nodes next. The swarm exists even if this host is too busy to register in time.
+    let _ = tokio::time::timeout(TIMEOUT / 4, running.agent.connected().wait_for(|is_connected| *is_connected)).await;
+    Ok(running)
 }
 
 /// Stores the keys and creates the TLS settings.

@@ -34,7 +34,7 @@ pub enum JobChange {
     Reserve(Resources),
 }
 
-/// What an entry in the table of services stands for.
+/// The kind of an entry in the table of services.
 ///
 /// The stored name encodes it, because that is the only part which tasks share with their service, and which managers of 0.2.0 keep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,7 +70,7 @@ pub fn carrier_name(id: ServiceId) -> String {
 }
 
 impl Service {
-    /// Returns what it stands for.
+    /// Returns its kind.
     #[must_use]
     pub fn kind(&self) -> ServiceKind<'_> {
         ServiceKind::of(&self.spec.name)

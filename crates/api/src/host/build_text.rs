@@ -116,7 +116,7 @@ impl BuildText {
     }
 
     /// Returns the messages for a warning.
-    pub(crate) fn warning(&self, text: &str) -> Vec<Value> {
+    fn warning(&self, text: &str) -> Vec<Value> {
         if self.quiet { Vec::new() } else { vec![stream(format!("[Warning] {text}\n"))] }
     }
 

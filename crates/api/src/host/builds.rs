@@ -130,6 +130,7 @@ fn order(parameters: &Parameters) -> Handled<BuildOrder> {
         args: parameters.json("buildargs")?,
         labels: parameters.json("labels")?,
         no_cache: truth(Some(&parameters.one("nocache"))),
+        cache_from: parameters.json("cachefrom")?,
         pull: truth(Some(&parameters.one("pull"))),
         network,
         hosts: parameters.all("extrahosts").map(host).collect::<Handled<_>>()?,
@@ -153,7 +154,7 @@ fn secrets(headers: &HeaderMap) -> Handled<BTreeMap<String, Vec<u8>>> {
     all.into_iter().map(|(id, value)| Ok((id, STANDARD.decode(value).map_err(|_| invalid())?))).collect()
 }
 
-/// Handles `POST /skep/v1/build`. Parameters in addition to those of `POST /build`: `nocachefilter` (a stage), `context`
+/// Handles `POST /skep/v1/build`. Parameters in addition to those of `POST /build`: `nocachefilter` (a stage), `cacheto`, `context`
 /// (`NAME=docker-image://IMAGE`, `NAME=URL` or `NAME=local:FOLDER`) and `allow` (`network.host`). With `folders=0`, the archive is
 /// the main context itself. With `files=1`, the files of the result are events. Secrets are in a header.
 pub(crate) async fn build_with_events(
@@ -170,6 +171,7 @@ pub(crate) async fn build_with_events(
         credentials: auth::of_registries(&headers),
         secrets: secrets(&headers)?,
         fresh_stages: parameters.texts("nocachefilter").cloned().collect(),
+        cache_to: parameters.json("cacheto")?,
         contexts: parameters.texts("context").map(|text| pair(text)).collect::<Handled<_>>()?,
         allows_host_network: parameters.texts("allow").next().is_some(),
         has_folders: parameters.text("folders") != "0",
@@ -212,16 +214,11 @@ pub(crate) async fn build(
         return buildkit::build(&app, order, options, body).await;
     }
     let mut text = BuildText::new(truth(Some(&parameters.one("q"))), order.names.clone());
-    let first = if parameters.all("cachefrom").next().is_some() {
-        text.warning("--cache-from has no effect: the build uses the cache of this host")
-    } else {
-        Vec::new()
-    };
     let body = SharedBody::new(body);
     let building = app.builds.build(order, upload(Body::new(body.clone()))).await?;
     let lines =
         ReceiverStream::new(drain_after(building, body)).map(move |event| text.add(event)).flat_map(futures_util::stream::iter);
-    Ok(json_lines(futures_util::stream::iter(first).chain(lines)))
+    Ok(json_lines(lines))
 }
 
 #[derive(Deserialize)]

@@ -132,7 +132,8 @@ pub(crate) async fn inspect(
     let mut out = detail(&info);
     add_old_fields(&mut out, &info, version);
     // Missing if the image was removed.
-    if !is_program(&info.image_id)
+    if version >= ApiVersion(1, 48)
+        && !is_program(&info.image_id)
         && let Ok(image) = app.images.get(&info.image_id).await
     {
         out["ImageManifestDescriptor"] = platform_descriptor(&image);

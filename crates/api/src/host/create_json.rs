@@ -312,6 +312,9 @@ fn ports(bindings: Vec<(String, Vec<JsonFields>)>) -> Handled<Vec<PortMap>> {
         let number =
             |text: &str| text.parse::<u16>().map_err(|_| ApiError::invalid(format!("invalid port specification: \"{text}\"")));
         let container_port = number(port)?;
+        if container_port == 0 {
+            return Err(ApiError::invalid(format!("invalid port specification: \"{key}\"")));
+        }
         if hosts.is_empty() {
             // Without a binding, the port is published on an automatic host port.
             out.push(PortMap { protocol, container_port, host_ip: None, host_port: 0, host_port_end: 0 });

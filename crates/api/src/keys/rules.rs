@@ -170,8 +170,9 @@ impl<'a> Rules<'a> {
 
     /// True if the main stack of a preview has such a need.
     fn main_has(&self, is_meant: impl Fn(&Need) -> bool) -> bool {
+        let has_had = |spec| needs::of(spec, &self.middlewares).iter().any(|need| is_meant(need) && !self.is_taken(need));
         self.others().iter().any(|(stack, need)| *stack == self.key.stack && is_meant(need))
-            || self.tables.earlier.iter().any(|spec| needs::of(spec, &self.middlewares).iter().any(&is_meant))
+            || self.tables.earlier.iter().any(has_had)
     }
 
     /// True for a name that the stack can give to a new object. The names of a stack `shop_old` also begin with `shop_`.
@@ -229,7 +230,13 @@ impl<'a> Rules<'a> {
             Need::HostName(own) => {
                 self.others().iter().any(|(_, other)| matches!(other, Need::HostName(name) if name.host == own.host))
             }
-            Need::Volume(_) | Need::Alias(..) | Need::Middleware(_) => self.others().iter().any(|(_, other)| other == need),
+            Need::Volume(name) => {
+                let covers =
+                    |template: &str, other: &str| template.split_once("{{").is_some_and(|(start, _)| other.starts_with(start));
+                let is_same = |other: &str| other == name || covers(name, other) || covers(other, name);
+                self.others().iter().any(|(_, need)| matches!(need, Need::Volume(other) if is_same(other)))
+            }
+            Need::Alias(..) | Need::Middleware(_) => !self.is_free(need),
             Need::Service(name) => self.foreign_services().any(|spec| spec.name == *name),
             _ => false,
         }

@@ -163,6 +163,7 @@ fn earlier_rights_end_when_another_stack_takes_the_object() {
         assert_eq!(swarm.check("shop", &given), Ok(()));
         swarm.deploy("wiki", &taken);
         assert!(!swarm.allows("shop", &given), "{given}");
+        assert!(!swarm.allows("shop-pr-1", &host("pr-1.shop.test")));
     }
     let secret = |id: u128| {
         let file = json!({"Name": "a", "UID": "0", "GID": "0", "Mode": 256});

@@ -15,6 +15,10 @@ pub(crate) async fn no_plugins() -> Json<serde_json::Value> {
 
 /// Returns 404 for every plugin.
 pub(crate) async fn no_plugin(Path(name): Path<String>) -> ApiError {
+    // `docker plugin install` begins with this request.
+    if name == "privileges" {
+        return ApiError::unbuilt("installing plugins");
+    }
     ApiError::new(Code::NotFound, format!("plugin \"{}\" not found", name.trim_end_matches("/json")))
 }
 

@@ -193,6 +193,7 @@ impl Testbed {
             pull: false,
             first: 0,
             made: Default::default(),
+            caches: Default::default(),
         };
         let all = Runner::new(&self.shared, &plan, &client, &reporter).run().await?;
         let text = |layer: &ImageLayer| std::fs::read_to_string(self.store.layer_dir(layer).join("file")).unwrap_or_default();

@@ -175,14 +175,26 @@ impl FileSender {
 
 /// Sends the files of a directory as an archive.
 pub(crate) async fn send_archive(session: &ClientSession, from: &Path, number: usize) -> Result<(), BuildFailure> {
+    let from = from.to_owned();
+    send_bytes(session, number, move |out| skep_archive::pack_all(&skep_archive::open_root(&from)?, out)).await
+}
+
+/// Sends the content of a file.
+pub(crate) async fn send_file(session: &ClientSession, from: &Path, number: usize) -> Result<(), BuildFailure> {
+    let from = from.to_owned();
+    send_bytes(session, number, move |mut out| io::copy(&mut File::open(from)?, &mut out).and_then(|_| out.flush())).await
+}
+
+async fn send_bytes(
+    session: &ClientSession,
+    number: usize,
+    write: impl FnOnce(BufWriter<ChunkWriter>) -> io::Result<()> + Send + 'static,
+) -> Result<(), BuildFailure> {
     let what = "send the archive to the client";
     let (chunks, outgoing) = mpsc::channel(QUEUE);
     // The client treats the end of the stream as the end of the archive, so keep the stream open if packing fails.
     let mut keep_open = Some(chunks.clone());
-    let from = from.to_owned();
-    let packing = TransferPool::BuildOut.spawn(move || {
-        skep_archive::pack_all(&skep_archive::open_root(&from)?, BufWriter::with_capacity(CHUNK, ChunkWriter(chunks)))
-    });
+    let packing = TransferPool::BuildOut.spawn(move || write(BufWriter::with_capacity(CHUNK, ChunkWriter(chunks))));
     let finish = async {
         match packing.await {
             Ok(Ok(())) => {

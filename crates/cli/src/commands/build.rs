@@ -232,7 +232,9 @@ impl<'a> BuildCommand<'a> {
         // The daemon reports mistakes in the Dockerfile.
         let graph = self.dockerfile.as_ref().and_then(|dockerfile| dockerfile.sketch(&self.request, known).ok());
         let config = &self.app.config;
-        let credentials = auth::header_for_all(config, &lint::registries(config, graph.as_ref()));
+        let mut registries = lint::registries(config, graph.as_ref());
+        registries.extend(options::cache_names(&self.parameters).iter().map(|name| auth::registry_of(name)));
+        let credentials = auth::header_for_all(config, &registries);
         let mut headers = vec![("X-Registry-Config", credentials.as_str())];
         headers.extend(self.secrets.as_deref().map(|secrets| (SECRETS, secrets)));
         let (parts, more) = self.inputs.parts(&self.chosen, &self.request.contexts, graph.as_ref())?;
@@ -297,9 +299,6 @@ async fn build(app: &App, matches: &Matches) -> Result<u8, Failure> {
     }
     let is_quiet = matches.on("quiet");
     check_daemon(app).await?;
-    if !matches.list("cache-from").is_empty() && !is_quiet {
-        warn("WARNING: --cache-from has no effect: the build uses the cache of the daemon");
-    }
     let image = build.complete().await?;
     if build.output.is_files() {
         return Ok(0);

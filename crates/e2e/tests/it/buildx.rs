@@ -13,6 +13,7 @@ use skep_e2e::testbed::Testbed;
 use skep_e2e::{Run, missing, that, wait};
 use skep_testkit::{images, program, skip};
 
+mod outside;
 mod remote;
 mod tutorial;
 

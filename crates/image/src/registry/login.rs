@@ -38,6 +38,9 @@ impl ImageStore {
         if response.status().is_success() {
             return Ok(String::new());
         }
+        if auth.username.is_empty() && auth.identity_token.is_empty() {
+            return Err(ImageError::Unauthorized(format!("login attempt to {base} failed: no user name specified")));
+        }
         let (request, identity) = match Challenge::choose(response.headers()) {
             Some(Challenge::Basic) if auth.username.is_empty() => {
                 let why = "the registry accepts only user names and passwords, not identity tokens";

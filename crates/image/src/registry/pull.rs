@@ -1,5 +1,6 @@
 //! Pulls an image: manifest, configuration and layers, which are unpacked while they are downloaded.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_recursion::async_recursion as boxed;
@@ -7,6 +8,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use skep_dockerfile::Platform;
 use skep_engine_api::Distribution;
+use skep_types::Time;
 use skep_types::host::{ImageInfo, Progress, RegistryAuth};
 use skep_types::reference::Reference;
 use tokio::sync::mpsc;
@@ -19,6 +21,8 @@ use super::{MAX_DOCUMENT, report};
 use crate::collect::Lease;
 use crate::config::{Descriptor, Document, ImageManifest};
 use crate::error::{ImageError, Result};
+use crate::indexes::StoredIndex;
+use crate::keep::ImageLayer;
 use crate::neighbours::Neighbours;
 use crate::platform::choose;
 use crate::store::ImageStore;
@@ -42,13 +46,37 @@ pub struct PendingPull {
     platform: Option<Platform>,
     /// Other nodes of the swarm send or receive the image at the same time.
     is_shared: bool,
+    /// The user may push or save the image again, so its index should be complete.
+    wants_attestations: bool,
+    /// An image for another platform does not take the name from one that this host can run.
+    is_base: bool,
 }
+
+/// The places from which the layers of an image can be downloaded.
+#[derive(Debug)]
+pub(crate) struct RemoteImage(Vec<RepositoryClient>);
 
 impl PendingPull {
     /// Gets large layers from other nodes of the swarm, and passes them on. Only images with a digest are the same everywhere.
     pub(crate) fn shared(self) -> Self {
         Self { is_shared: self.name.digest.is_some(), ..self }
     }
+
+    /// For the base image of a build. Containers keep getting the image of their own platform under its name.
+    #[must_use]
+    pub fn for_build(self) -> Self {
+        Self { is_base: true, ..self }
+    }
+
+    /// Also gets the attestations of an index, if the store then has all of its platforms.
+    pub(crate) fn with_attestations(self) -> Self {
+        Self { wants_attestations: true, ..self }
+    }
+}
+
+/// Returns a receiver of progress that no client sees.
+fn quiet() -> mpsc::Sender<Progress> {
+    mpsc::channel(1).0
 }
 
 /// Fetches a manifest from the first endpoint that has it: by digest, or the one to which the image refers.
@@ -130,6 +158,8 @@ impl ImageStore {
                         manifest,
                         platform: platform.cloned(),
                         is_shared: false,
+                        wants_attestations: false,
+                        is_base: false,
                     });
                 }
                 Err(error) => last = Some(error),
@@ -187,6 +217,12 @@ impl ImageStore {
                     pulled?
                 }
             };
+            if found.wants_attestations
+                && let Err(error) = self.fetch_attestations(&found, &id).await
+            {
+                report(progress, "", &format!("WARNING: the attestations of the image are missing: {}", error.chain()), None)
+                    .await;
+            }
             report(progress, "", &format!("Digest: {}", found.digest), None).await;
             let outcome = if known { "Image is up to date for" } else { "Downloaded newer image for" };
             report(progress, "", &format!("Status: {outcome} {name}"), None).await;
@@ -223,9 +259,45 @@ impl ImageStore {
         self.blobs.put(&raw.bytes, lease)?;
         // An index proves to other nodes that the image belongs to its digest.
         self.blobs.put(&top.bytes, lease)?;
-        let names = std::slice::from_ref(&found.name);
+        let is_variant = found.is_base
+            && !self.is_native(&manifest.config.digest)
+            && self.index().find(&found.name.to_string()).is_ok_and(|id| self.is_native(&id));
+        let names = if is_variant { &[] } else { std::slice::from_ref(&found.name) };
         let id = self.adopt(&manifest, &raw.digest, &raw.media_type, names, Some(&found.digest))?;
+        if is_variant && found.name.digest.is_none() {
+            self.name_variant(&id, &found.name, &found.digest)?;
+        }
         Ok((id, known))
+    }
+
+    async fn fetch_attestations(self: &Arc<Self>, found: &PendingPull, id: &str) -> Result<()> {
+        let lease = Arc::new(self.lease());
+        lease.hold(&found.digest);
+        // Earlier releases did not keep each index.
+        let top = self.blobs.read(&found.digest).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        let Some(Document::Index(index)) = top else { return Ok(()) };
+        let (attestations, entries): (Vec<_>, Vec<_>) = index.manifests.iter().partition(|entry| entry.is_attestation());
+        let stored = self.index();
+        let find = |entry: &&Descriptor| stored.images.iter().find(|(_, image)| image.manifest == entry.digest);
+        let images: Option<Vec<_>> =
+            entries.iter().map(|entry| find(entry).map(|(id, image)| (id.clone(), image.clone()))).collect();
+        if images.is_none_or(|images| self.whole_index(&images).is_some()) {
+            return Ok(());
+        }
+        let mut attached = BTreeSet::new();
+        for entry in attestations {
+            let raw = fetch_manifest(&found.endpoints, &found.name, Some(&entry.digest)).await?;
+            let Document::Manifest(manifest) = raw.parse()? else { continue };
+            if attached.len() + manifest.layers.len() > MAX_LAYERS {
+                return Err(ImageError::invalid("index", format!("its attestations have more than {MAX_LAYERS} parts")));
+            }
+            for blob in manifest.blobs() {
+                fetch((&found.endpoints, None), blob, false, &lease, &quiet()).await?;
+                attached.insert(blob.digest.clone());
+            }
+            attached.insert(self.blobs.put(&raw.bytes, &lease)?);
+        }
+        self.note_index(&[id.to_owned()], &StoredIndex { digest: found.digest.clone(), attached })
     }
 
     async fn fetch_image(
@@ -263,9 +335,7 @@ impl ImageStore {
         if self.blobs.has(&config.digest) {
             return Ok(());
         }
-        let (quiet, closed) = mpsc::channel(1);
-        drop(closed);
-        fetch((endpoints, None), config, false, lease, &quiet).await.map(drop)
+        fetch((endpoints, None), config, false, lease, &quiet()).await.map(drop)
     }
 
     async fn fetch_layer(
@@ -348,16 +418,51 @@ impl ImageStore {
         auth: &'a RegistryAuth,
     ) -> BoxFuture<'a, Result<(String, Vec<u8>)>> {
         Box::pin(async move {
-            let name = Reference::parse(reference)?.with_default_tag();
-            let endpoints = self.clients()?.endpoints(&self.options(), &name, auth, RegistryTimeout::Short).await?;
-            let top = fetch_manifest(&endpoints, &name, None).await?;
-            let (_, manifest) = for_platform(&endpoints, &name, &top, platform).await?;
-            let lease = Arc::new(self.lease());
-            let fetched = self.fetch_config(&endpoints, &manifest.config, &lease).await;
-            let config = fetched.and_then(|()| self.blobs.read(&manifest.config.digest));
-            Lease::end_soon(lease).await;
-            Ok((manifest.config.digest, config?))
+            let (_, manifest, config) = self.documents_at(reference, platform, auth, RegistryTimeout::Short).await?;
+            Ok((manifest.config.digest, config))
         })
+    }
+
+    /// Returns the manifest and the configuration of an image, and the source for [`ImageStore::remote_layer`].
+    pub(crate) async fn remote_image(
+        self: &Arc<Self>,
+        reference: &str,
+        platform: &Platform,
+        auth: &RegistryAuth,
+    ) -> Result<(RemoteImage, ImageManifest, Vec<u8>)> {
+        self.documents_at(reference, Some(platform), auth, RegistryTimeout::Normal).await
+    }
+
+    async fn documents_at(
+        self: &Arc<Self>,
+        reference: &str,
+        platform: Option<&Platform>,
+        auth: &RegistryAuth,
+        patience: RegistryTimeout,
+    ) -> Result<(RemoteImage, ImageManifest, Vec<u8>)> {
+        let name = Reference::parse(reference)?.with_default_tag();
+        let endpoints = self.clients()?.endpoints(&self.options(), &name, auth, patience).await?;
+        let top = fetch_manifest(&endpoints, &name, None).await?;
+        let (_, manifest) = for_platform(&endpoints, &name, &top, platform).await?;
+        let lease = Arc::new(self.lease());
+        let fetched = self.fetch_config(&endpoints, &manifest.config, &lease).await;
+        let config = fetched.and_then(|()| self.blobs.read(&manifest.config.digest));
+        Lease::end_soon(lease).await;
+        Ok((RemoteImage(endpoints), manifest, config?))
+    }
+
+    /// Downloads and unpacks a single layer.
+    pub(crate) async fn remote_layer(
+        self: &Arc<Self>,
+        image: &RemoteImage,
+        blob: &Descriptor,
+        diff_id: &str,
+        progress: &mpsc::Sender<Progress>,
+    ) -> Result<ImageLayer> {
+        let lease = Arc::new(self.lease());
+        self.fetch_layer((&image.0, None), blob, diff_id, &lease, progress).await?;
+        let size = self.layers.size(diff_id);
+        Ok(ImageLayer { diff_id: diff_id.to_owned(), blob: blob.digest.clone(), size, created: Time::default(), lease })
     }
 
     /// Returns the digest of the manifest or index to which a reference currently refers in its registry.

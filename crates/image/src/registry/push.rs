@@ -1,5 +1,5 @@
 //! Pushes an image: the configuration, layers that the registry lacks, and the manifest, whose bytes never change after the
-//! first push.
+//! first push. A name with all images of an index is pushed with that index.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -20,8 +20,10 @@ use super::client::{Access, RepositoryClient};
 use super::connect::RegistryTimeout;
 use super::fetch::pause;
 use super::report;
-use crate::config::{Descriptor, ImageManifest};
+use crate::archive::descriptor;
+use crate::config::{Descriptor, Document, ImageManifest};
 use crate::error::{ImageError, Result};
+use crate::index::full_tag;
 use crate::store::ImageStore;
 
 /// Number of layers that are uploaded in parallel by default, as in Docker.
@@ -88,44 +90,94 @@ impl ImageStore {
         Box::pin(async move {
             let name = Reference::parse(reference)?.with_default_tag();
             let missing = || ImageError::NotLocal(name.familiar_name());
-            let chosen = match platform {
-                Some(platform) => self.get_for(reference, platform)?.id,
-                None => name.to_string(),
+            let ids = match platform {
+                Some(platform) => vec![self.get_for(reference, platform)?.id],
+                None if name.digest.is_some() => vec![name.to_string()],
+                None => self.index().tagged(&full_tag(&name)),
             };
             // An image that is removed meanwhile is still pushed completely.
-            let (lease, id, image) = self.lease_image(&chosen).map_err(|_| missing())?;
+            let lease = Arc::new(self.lease());
+            let mut images = Vec::new();
+            for id in &ids {
+                let (_own, id, image) = self.lease_image(id).map_err(|_| missing())?;
+                lease.hold_image(&id, &image);
+                images.push((id, image));
+            }
+            let wants_all = platform.is_none() && name.digest.is_none();
+            let whole = if wants_all { self.whole_index(&images).map(|(top, _)| top) } else { None };
+            let chosen = if whole.is_some() { images.iter().min_by_key(|(id, _)| self.rank(id)) } else { images.first() };
+            let (id, image) = chosen.cloned().ok_or_else(missing)?;
             report(progress, "", &format!("The push refers to repository [{}]", name.name()), None).await;
-            let lease = Arc::new(lease);
-            let (store, held, compressed_id) = (Arc::clone(self), Arc::clone(&lease), id.clone());
-            let compressed = tokio::task::spawn_blocking(move || store.compressed(&compressed_id, image, &held)).await;
-            let image = compressed.map_err(|e| ImageError::io("compress", "layers", io::Error::other(e)))??;
-            let session = self.clients()?.registry(&self.options(), &name, auth, Access::Push, RegistryTimeout::Upload).await?;
-            let bytes = Bytes::from(self.blobs.read(&image.manifest)?);
-            let manifest: ImageManifest = serde_json::from_slice(&bytes).map_err(|e| ImageError::invalid("manifest", e))?;
-            for layer in &manifest.layers {
-                report(progress, &layer.digest, "Preparing", None).await;
+            if whole.is_none() && images.len() > 1 {
+                let own = self.config(&id)?.platform();
+                let text = format!(
+                    "WARNING: only {own} is pushed, because this host lacks other platforms of the image: pull them first"
+                );
+                report(progress, "", &text, None).await;
             }
-            let target = PushTarget { session: &session, progress };
-            // The first request gets a token for all others.
-            self.push_blob(&target, &manifest.config, false).await?;
-            let (mut known, mut work) = (BTreeSet::new(), Vec::new());
-            // An image can have the same layer twice.
-            for layer in manifest.layers.iter().filter(|layer| known.insert(&layer.digest)) {
-                work.push(self.push_blob(&target, layer, true).boxed());
-            }
-            let parallel = self.options().uploads.unwrap_or(PARALLEL).max(1);
-            stream::iter(work).buffer_unordered(parallel).try_collect::<Vec<()>>().await?;
-            target.repeat("", || send_manifest(&session, &image.media_type, &bytes).boxed()).await?;
-            let tag = name.identifier();
-            report(progress, "", &format!("{tag}: digest: {} size: {}", image.manifest, bytes.len()), None).await;
-            self.change(|index| {
-                if index.images.contains_key(&id) {
-                    index.publish(format!("{}@{}", name.name(), image.manifest), id);
+            let top = match whole {
+                Some(top) => top,
+                None => {
+                    let (store, held, compressed_id) = (Arc::clone(self), Arc::clone(&lease), id.clone());
+                    let compressed = tokio::task::spawn_blocking(move || store.compressed(&compressed_id, image, &held)).await;
+                    let image = compressed.map_err(|e| ImageError::io("compress", "layers", io::Error::other(e)))??;
+                    descriptor(&image.media_type, image.manifest.clone(), self.blobs.size(&image.manifest))
                 }
-                Ok(())
-            })?;
-            Ok(image.manifest)
+            };
+            self.push_content(&name, &top, &id, auth, progress).await?;
+            Ok(top.digest)
         })
+    }
+
+    /// Pushes a manifest or an index with all that it refers to. The caller has leased it. The image `id` gets the digest reference, if the
+    /// store has it.
+    pub(crate) async fn push_content(
+        &self,
+        name: &Reference,
+        top: &Descriptor,
+        id: &str,
+        auth: &RegistryAuth,
+        progress: &mpsc::Sender<Progress>,
+    ) -> Result<()> {
+        let session = self.clients()?.registry(&self.options(), name, auth, Access::Push, RegistryTimeout::Upload).await?;
+        let target = PushTarget { session: &session, progress };
+        let invalid = |e| ImageError::invalid("manifest", e);
+        let bytes = Bytes::from(self.blobs.read(&top.digest)?);
+        match serde_json::from_slice(&bytes).map_err(invalid)? {
+            Document::Manifest(manifest) => self.push_blobs(&target, &manifest).await?,
+            Document::Index(index) => {
+                for entry in &index.manifests {
+                    let bytes = Bytes::from(self.blobs.read(&entry.digest)?);
+                    self.push_blobs(&target, &serde_json::from_slice(&bytes).map_err(invalid)?).await?;
+                    target.repeat("", || send_manifest(&session, &entry.digest, &entry.media_type, &bytes).boxed()).await?;
+                }
+            }
+        }
+        let tag = name.identifier();
+        target.repeat("", || send_manifest(&session, tag, &top.media_type, &bytes).boxed()).await?;
+        report(progress, "", &format!("{tag}: digest: {} size: {}", top.digest, top.size), None).await;
+        self.change(|index| {
+            if index.images.contains_key(id) {
+                index.publish(format!("{}@{}", name.name(), top.digest), id.to_owned());
+            }
+            Ok(())
+        })
+    }
+
+    /// Pushes the configuration and the layers of an image.
+    async fn push_blobs(&self, target: &PushTarget<'_>, manifest: &ImageManifest) -> Result<()> {
+        for layer in &manifest.layers {
+            report(target.progress, &layer.digest, "Preparing", None).await;
+        }
+        // The first request gets a token for all others.
+        self.push_blob(target, &manifest.config, false).await?;
+        let (mut known, mut work) = (BTreeSet::new(), Vec::new());
+        // An image can have the same layer twice.
+        for layer in manifest.layers.iter().filter(|layer| known.insert(&layer.digest)) {
+            work.push(self.push_blob(target, layer, true).boxed());
+        }
+        let parallel = self.options().uploads.unwrap_or(PARALLEL).max(1);
+        stream::iter(work).buffer_unordered(parallel).try_collect::<Vec<()>>().await.map(drop)
     }
 
     /// Pushes a blob, unless another push of it is running or the registry has it.
@@ -183,8 +235,8 @@ impl ImageStore {
     }
 }
 
-async fn send_manifest(session: &RepositoryClient, media_type: &str, bytes: &Bytes) -> Result<()> {
-    let url = session.url(&format!("manifests/{}", session.name.identifier()));
+async fn send_manifest(session: &RepositoryClient, identifier: &str, media_type: &str, bytes: &Bytes) -> Result<()> {
+    let url = session.url(&format!("manifests/{identifier}"));
     let request = |client: &reqwest::Client| Ok(client.put(&url).header(CONTENT_TYPE, media_type).body(bytes.clone()));
     let response = session.send("send manifest to", request).await?;
     session.expect_success("send manifest to", response).await.map(drop)

@@ -117,7 +117,10 @@ fn hierarchies(table: &str, groups: &str) -> Vec<Hierarchy> {
         let inherited = inherited(&controllers);
         (kind == "cgroup" && !name.contains('/')).then_some(Hierarchy { name, controllers, inherited })
     };
-    table.lines().filter_map(one).collect()
+    // A later mount at the same place hides the earlier one.
+    let by_name: std::collections::BTreeMap<_, _> =
+        table.lines().filter_map(one).map(|found| (found.name.clone(), found)).collect();
+    by_name.into_values().collect()
 }
 
 #[cfg(test)]
@@ -132,7 +135,8 @@ mod tests {
 32 30 0:28 / /sys/fs/cgroup/systemd rw,nosuid - cgroup cgroup rw,xattr,release_agent=/lib/agent,name=systemd
 33 30 0:29 / /sys/fs/cgroup/unified rw,nosuid - cgroup2 cgroup2 rw
 ";
-        let found = hierarchies(table, "9:name=systemd:/system.slice\n1:cpu,cpuacct:/\n0::/\n");
+        // Some nested hosts mount all of them twice.
+        let found = hierarchies(&table.repeat(2), "9:name=systemd:/system.slice\n1:cpu,cpuacct:/\n0::/\n");
         let shown: Vec<_> = found.iter().map(|h| [h.name.as_str(), &h.controllers, &h.inherited]).collect();
         assert_eq!(shown, [["cpu,cpuacct", "cpu,cpuacct", "/"], ["systemd", "name=systemd", "/system.slice"]]);
     }

@@ -17,8 +17,8 @@ pub(super) const FLAGS: &str = "
     --build-arg list* Set build-time variables
     --build-context list* Additional build contexts (e.g., name=path)
     --builder string Builder instance: only \"default\"
-    --cache-from list* External cache sources (no effect in Skep)
-    --cache-to list* Cache export destinations (not supported)
+    --cache-from list* External cache sources: an image, or \"type=registry,ref=NAME\"
+    --cache-to list* Cache export destinations: \"type=registry,ref=NAME[,mode=max]\" or \"type=inline\"
     --call string Set method for evaluating build (\"build\", \"check\", \"outline\", \"targets\")
     --cgroup-parent string Set the parent cgroup for the RUN instructions during build
     --check bool Check the Dockerfile for problems without a build
@@ -60,7 +60,7 @@ pub(super) const FLAGS: &str = "
     --ulimit ulimit* Ulimit options";
 
 /// Options that change the result, but are not supported.
-const UNSUPPORTED: [&str; 7] = ["annotation", "attest", "cache-to", "security-opt", "squash", "ssh", "isolation"];
+const UNSUPPORTED: [&str; 6] = ["annotation", "attest", "security-opt", "squash", "ssh", "isolation"];
 /// Flags whose value is a parameter of the same meaning.
 const SAME: [(&str, &str); 9] = [
     ("target", "target"),
@@ -89,6 +89,11 @@ pub(super) fn check(matches: &Matches) -> Result<(), Failure> {
         if matches.list(name).iter().any(|value| !is_default(name, value)) {
             return Err(unsupported(&format!("--{name}")));
         }
+    }
+    // The daemon cannot reach the directories of this client.
+    if let Some(cache) = matches.list("cache-to").iter().find(|cache| cache.split(',').any(|part| part.trim() == "type=local"))
+    {
+        return Err(unsupported(&format!("--cache-to {cache}")));
     }
     for name in ["provenance", "sbom"] {
         if let Some(value) = matches.text(name).filter(|value| !matches!(*value, "false" | "0" | "disabled=true")) {
@@ -133,6 +138,17 @@ fn contexts(matches: &Matches) -> Result<BTreeMap<String, NamedContext>, Failure
 /// Parameters of a request to the daemon.
 pub(super) type QueryParameters = Vec<(&'static str, String)>;
 
+/// Returns the names of the caches in registries.
+pub(super) fn cache_names(parameters: &QueryParameters) -> Vec<String> {
+    let lists = parameters.iter().filter(|(name, _)| matches!(*name, "cachefrom" | "cacheto"));
+    let caches = lists.flat_map(|(_, list)| serde_json::from_str::<Vec<String>>(list).unwrap_or_default());
+    let name = |cache: String| match cache.contains('=') {
+        true => cache.split(',').find_map(|part| part.trim().strip_prefix("ref=")).map(str::to_owned),
+        false => Some(cache),
+    };
+    caches.filter_map(name).collect()
+}
+
 /// The options of a build.
 #[derive(Debug, Default)]
 pub(super) struct BuildOptions {
@@ -159,7 +175,11 @@ pub(super) fn read(
     let platform = match matches.list("platform") {
         [] => environment("DOCKER_DEFAULT_PLATFORM").unwrap_or_default(),
         [one] if !one.contains(',') => one.clone(),
-        _ => return Err(Failure::new("multi-platform builds are not supported: give one --platform for each build")),
+        _ => {
+            return Err(Failure::new(
+                "multi-platform builds need docker buildx: use it, or give one --platform for each build",
+            ));
+        }
     };
     parameters.extend(matches.list("tag").iter().map(|tag| ("t", tag.clone())));
     parameters.extend(SAME.iter().map(|(flag, name)| (*name, matches.text_or_empty(flag).to_owned())));
@@ -172,6 +192,10 @@ pub(super) fn read(
     for (flag, name) in [("no-cache-filter", "nocachefilter"), ("allow", "allow")] {
         let all = matches.list(flag).iter().flat_map(|list| list.split(',')).filter(|value| !value.is_empty());
         parameters.extend(all.map(|value| (name, value.to_owned())));
+    }
+    for (flag, name) in [("cache-from", "cachefrom"), ("cache-to", "cacheto")] {
+        let caches = matches.list(flag);
+        parameters.extend((!caches.is_empty()).then(|| (name, serde_json::json!(caches).to_string())));
     }
     for text in matches.list("add-host") {
         let host = refs::host(text).map_err(|why| Failure::invalid_flag("--add-host", text, &why))?;
@@ -245,10 +269,17 @@ mod tests {
     }
 
     #[test]
+    fn registries_of_caches_get_credentials() {
+        let line = "build --cache-from a.test/c --cache-to type=inline --cache-to type=registry,ref=b.test/c,mode=max .";
+        let options = read(&matches(line), Vec::new(), |_| None).expect("valid");
+        assert_eq!(cache_names(&options.parameters), ["a.test/c", "b.test/c"]);
+    }
+
+    #[test]
     fn unsupported_options_are_rejected_by_name() {
         for (line, name) in [
             ("--ssh default", "--ssh"),
-            ("--cache-to type=inline", "--cache-to"),
+            ("--cache-to type=local,dest=x", "--cache-to"),
             ("--squash", "--squash"),
             ("--provenance=mode=max", "--provenance=mode=max"),
             ("--builder mine", "--builder mine"),

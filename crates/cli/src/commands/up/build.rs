@@ -117,7 +117,8 @@ pub(super) async fn check_built(app: &App, stack: &str, builds: impl Iterator<It
 
 /// Returns the arguments of the command `build`.
 fn words(build: &ServiceBuild) -> Vec<String> {
-    [&build.options[..], std::slice::from_ref(&build.context)].concat()
+    let caches = build.cache_to.iter().map(|cache| format!("--cache-to={cache}"));
+    build.options.iter().cloned().chain(caches).chain([build.context.clone()]).collect()
 }
 
 /// Warns about secrets that would reach all nodes with the image.

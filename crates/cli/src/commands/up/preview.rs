@@ -130,6 +130,8 @@ pub(super) fn convert(project: &Project, name: &str, directory: &Path, builds: &
     let stack = source::convert("skep", project, name, &branch)?;
     branch.check_sources(&stack, builds)?;
     for build in builds {
+        // Production reads these caches.
+        build.cache_to.clear();
         build.options.extend(["--build-arg".to_owned(), format!("BUILDKIT_CACHE_MOUNT_NS={name}")]);
     }
     Ok(stack)

@@ -98,7 +98,9 @@ impl AllCopies {
             state => Err(format!("the node is {state}")),
         };
         let answers: Vec<_> = iter(&nodes).map(ask).buffered(PARALLEL).collect().await;
-        if let Some(Err(cause)) = answers.first().filter(|_first| answers.iter().all(Result::is_err)) {
+        if answers.iter().all(Result::is_err)
+            && let Some(Err(cause)) = answers.first()
+        {
             return Err(Failure::new(format!("list the volumes of the swarm: no node has answered: {cause}")));
         }
         // The list is useful without the records, too.

@@ -1,0 +1,57 @@
+//! Indexes: the documents that list the images of a name for several platforms. A registry knows such a name by the digest of its index.
+//!
+//! Each image only notes its index. Whether the store has all of its content is found out when it is needed, so no removal or
+//! replacement of an image has to know about indexes.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use crate::archive::descriptor;
+use crate::config::{Descriptor, Index, OCI_INDEX};
+use crate::error::Result;
+use crate::index::StoredImage;
+use crate::store::ImageStore;
+
+/// The index of an image.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StoredIndex {
+    pub(crate) digest: String,
+    /// The blobs of its attestations, with their manifests.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) attached: BTreeSet<String>,
+}
+
+impl StoredIndex {
+    pub(crate) fn new(digest: &str) -> Self {
+        Self { digest: digest.to_owned(), attached: BTreeSet::new() }
+    }
+
+    pub(crate) fn blobs(&self) -> impl Iterator<Item = &str> {
+        std::iter::once(&self.digest).chain(&self.attached).map(String::as_str)
+    }
+}
+
+impl ImageStore {
+    /// Returns the index that lists exactly these images, if the store has everything that it refers to.
+    pub(crate) fn whole_index<'a>(&self, images: &'a [(String, StoredImage)]) -> Option<(Descriptor, &'a StoredIndex)> {
+        let own: BTreeSet<&String> = images.iter().map(|(_, image)| &image.manifest).collect();
+        images.iter().filter_map(|(_, image)| image.index.as_ref()).find_map(|stored| {
+            let bytes = self.blobs.read(&stored.digest).ok()?;
+            let index: Index = serde_json::from_slice(&bytes).ok()?;
+            let listed = index.manifests.iter().map(|entry| &entry.digest).filter(|digest| !stored.attached.contains(*digest));
+            let is_whole = listed.collect::<BTreeSet<_>>() == own && stored.blobs().all(|digest| self.blobs.has(digest));
+            let media_type = if index.media_type.is_empty() { OCI_INDEX } else { &index.media_type };
+            is_whole.then(|| (descriptor(media_type, stored.digest.clone(), bytes.len() as u64), stored))
+        })
+    }
+
+    /// Records the index of images.
+    pub(crate) fn note_index(&self, ids: &[String], stored: &StoredIndex) -> Result<()> {
+        self.change(|index| {
+            let images = index.images.iter_mut().filter(|(id, _)| ids.contains(id));
+            images.for_each(|(_, image)| image.index = Some(stored.clone()));
+            Ok(())
+        })
+    }
+}
