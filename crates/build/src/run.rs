@@ -221,6 +221,10 @@ impl<'a> Runner<'a> {
             if let Err(e) = self.shared.workshop.remember(&hex, &step.name, &layer).await {
                 tracing::warn!(step = %step.name, error = %e, "the result of a build step is not in the cache");
             }
+            if is_cached {
+                // Counts the use. Otherwise the age of an imported step would let the next cleanup remove it.
+                self.shared.workshop.cached(&hex).await;
+            }
             self.plan.caches.record(&hex, &layer);
             Ok(below.with(layer))
         };

@@ -24,10 +24,19 @@ use crate::sources::{self, GraphFiles};
 use crate::{Frontend, ServerState, graph};
 
 /// Optional parts of the API that clients need. Without `return`, buildx never ends its part of a build. Without
-/// `proto.refarray`, it returns an empty result. The next two are needed by targets that use each other's results, the others
+/// `proto.refarray`, it returns an empty result. `returnmap` is for several platforms. The next two are needed by targets that use each other's results, the others
 /// by clients that read single files.
-const CAPABILITIES: &[&str] =
-    &["return", "proto.refarray", "reference.output", "gateway.evaluate", "solve.base", "readfile", "readdir", "statfile"];
+const CAPABILITIES: &[&str] = &[
+    "return",
+    "proto.refarray",
+    "returnmap",
+    "reference.output",
+    "gateway.evaluate",
+    "solve.base",
+    "readfile",
+    "readdir",
+    "statfile",
+];
 /// Optional parts of graphs and other services that clients check before they use them. Each graph needs `constraints` and `platform`.
 const GRAPH_CAPABILITIES: &[&str] = &[
     "constraints",

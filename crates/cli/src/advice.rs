@@ -15,7 +15,7 @@ const LOOK_UP_LIMIT: Duration = Duration::from_secs(2);
 const MAX_NAMES: usize = 3;
 
 /// Parts of error texts, each with a remedy.
-pub const NEXT_STEPS: [(&str, &str); 14] = [
+pub const NEXT_STEPS: [(&str, &str); 15] = [
     (
         "name conflicts with an existing object: service",
         "To change the existing service, use `skep service update`. To replace it, remove it first: `skep service rm`",
@@ -43,6 +43,10 @@ pub const NEXT_STEPS: [(&str, &str); 14] = [
     (
         "does not have a leader",
         "`skep swarm status` shows the managers. If the others are lost for good, use `skep swarm init --force-new-cluster`",
+    ),
+    (
+        "/_ping on ssh://",
+        "If this host is lost, use another manager: `skep context update NAME --docker host=ssh://USER@MANAGER`",
     ),
     ("no space left on device", "`skep system df` shows what takes the space, and `skep system prune` removes unused data"),
     ("is in use by service", "Remove the service first, or update it so that it does not need this object"),
@@ -177,9 +181,16 @@ async fn suggestion(app: &App, path: &str, kind: &ObjectKind, name: &str) -> Opt
             lists.push((one, list));
         }
     }
-    let mut near = suggest::similar(name, lists.iter().flat_map(|(one, list)| names(one, list)).collect::<BTreeSet<_>>());
-    near.truncate(MAX_NAMES);
-    question(&near)
+    question(&near(name, lists.iter().flat_map(|(one, list)| names(one, list)).collect()))
+}
+
+/// Returns the objects that a name may stand for. A Compose file has their names without that of the stack.
+fn near<'a>(name: &str, all: BTreeSet<&'a str>) -> Vec<&'a str> {
+    let (mut found, others): (Vec<&str>, Vec<&str>) =
+        all.into_iter().partition(|other| other.strip_suffix(name).is_some_and(|stack| stack.ends_with('_')));
+    found.extend(suggest::similar(name, others));
+    found.truncate(MAX_NAMES);
+    found
 }
 
 /// Completes the error of a command. `path` is the command, such as `service ps`.
@@ -192,6 +203,13 @@ pub(crate) async fn complete(app: &App, path: &str, mut failure: Failure) -> Fai
     for (kind, name) in failure.message.lines().filter_map(missing).take(MAX_NAMES) {
         let found = tokio::time::timeout(LOOK_UP_LIMIT, suggestion(app, path, kind, name)).await;
         lines.extend(found.ok().flatten());
+    }
+    let is_shared = |(kind, _): (&ObjectKind, &str)| matches!(kind.word, "secret" | "config");
+    if failure.message.contains("is declared as external") || failure.message.lines().filter_map(missing).any(is_shared) {
+        let swarm = tokio::time::timeout(LOOK_UP_LIMIT, app.unversioned().call("GET", "/swarm", None)).await;
+        if matches!(swarm, Ok(Err(crate::client::ClientError::Refused { status: 403, .. }))) {
+            lines.push("The key of a stack sees only what its stack has: an administrator must deploy this change".to_owned());
+        }
     }
     if lines.is_empty() {
         lines.extend(next_step(&failure.message).map(str::to_owned));
@@ -241,6 +259,11 @@ mod tests {
         ] {
             assert_eq!(missing(line), None, "{line}");
         }
+    }
+
+    #[test]
+    fn name_without_its_stack_is_completed() {
+        assert_eq!(near("db", ["dbs", "shop_db", "shop_mongodb"].into()), ["shop_db", "dbs"]);
     }
 
     #[test]

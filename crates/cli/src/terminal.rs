@@ -79,6 +79,15 @@ pub fn confirm(force: bool, warning: &str) -> Result<bool, Failure> {
     Ok(line.trim().eq_ignore_ascii_case("y"))
 }
 
+/// Like [`confirm`], but any other answer is a failure, so that a script without an input does not seem to have succeeded.
+pub fn require_yes(force: bool, warning: &str) -> Result<(), Failure> {
+    if confirm(force, warning)? {
+        Ok(())
+    } else {
+        Err(Failure::new("\nNothing was changed. To continue, answer y, or add --force"))
+    }
+}
+
 /// Fails unless the user agrees to a loss, on a terminal or with `--yes`.
 pub fn require_consent(has_yes: bool, question: &str) -> Result<(), Failure> {
     if has_yes {

@@ -25,6 +25,9 @@ const LISTS: [(&str, &str); 4] =
 /// Settings that have no counterpart.
 const UNSUPPORTED: [&str; 2] = ["privileged", "ssh"];
 
+/// Key of a service in a preview, with the names that its image has outside of the preview.
+pub(crate) const FORMER_NAMES: &str = "x-skep-former-names";
+
 /// An image that is built for a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServiceBuild {
@@ -53,6 +56,7 @@ impl Project {
     pub fn take_builds(&mut self, stack: &str, directory: &Path) -> Result<Vec<ServiceBuild>, FileErrors> {
         let mut report = ProblemReport::default();
         let mut builds = Vec::new();
+        let mut former_names = BTreeMap::new();
         let secrets = self.root.get("secrets").cloned();
         let (images, stages) = (self.images(stack), self.build_stages(&mut report));
         let services = self.root.map_mut().and_then(|root| root.get_mut("services"));
@@ -61,6 +65,7 @@ impl Project {
             if let Some(image) = service.take(crate::adapt::IMAGE_OF).and_then(|other| images.get(other.str()?)) {
                 service.set("image", YamlNode::text(&service.at, image.clone()));
             }
+            former_names.extend(service.take(FORMER_NAMES).and_then(|names| Some((key.clone(), names.scalar()?))));
             let Some(build) = service.map_mut().and_then(|map| map.remove("build")) else { continue };
             let image = images.get(key).cloned().unwrap_or_default();
             service.set("image", YamlNode::text(&build.key_at, image.clone()));
@@ -85,6 +90,14 @@ impl Project {
         }
         self.warnings.retain(|warning| warning.key != "build");
         builds.sort_by_key(|build| stages.get(&build.service).copied());
+        let mut contexts = Vec::new();
+        for build in &mut builds {
+            // Those of the file come later, and replace these.
+            build.options.splice(2..2, contexts.iter().cloned());
+            for name in former_names.get(&build.service).into_iter().flat_map(|names| names.split(' ')) {
+                contexts.extend(["--build-context".to_owned(), format!("{name}=docker-image://{}", build.image)]);
+            }
+        }
         report.finish().map(|_| builds)
     }
 

@@ -78,7 +78,7 @@ fn children<'a>(parent: &'a mut Map, key: &str) -> impl Iterator<Item = &'a mut 
     section.into_iter().flatten().map(|(_, entry)| &mut entry.node)
 }
 
-/// Lets services that name the image of another service's build use the preview's build.
+/// Lets services and Dockerfiles that name the image of another service's build use the preview's build.
 fn follow_builds(root: &mut YamlNode, first: &str) {
     let plain = |image: &str| image.strip_suffix(":latest").unwrap_or(image).to_owned();
     let mut builders = BTreeMap::new();
@@ -87,6 +87,12 @@ fn follow_builds(root: &mut YamlNode, first: &str) {
         let own = service.get("image").and_then(YamlNode::scalar).unwrap_or_else(|| format!("{}-{key}", first.to_lowercase()));
         let names = build.list("tags").iter().filter_map(YamlNode::str).chain([own.as_str()]);
         builders.extend(names.map(|name| (plain(name), key.clone())));
+    }
+    for (key, service) in root.services_mut() {
+        let names = Vec::from_iter(builders.iter().filter(|(_, builder)| **builder == *key).map(|(name, _)| name.as_str()));
+        if !names.is_empty() {
+            service.set(crate::builds::FORMER_NAMES, YamlNode::text(&service.at, names.join(" ")));
+        }
     }
     for (_, service) in root.services_mut().filter(|(_, service)| service.get("build").is_none()) {
         if let Some(builder) = service.get("image").and_then(|image| builders.get(&plain(image.str()?))) {
@@ -419,5 +425,14 @@ services:
             assert_eq!(labels("web")["skep.host.auth"], expected);
             assert_eq!(labels("wiki")["traefik.http.middlewares.pr-1-m.forwardAuth.address"], expected);
         }
+    }
+
+    #[test]
+    fn later_builds_are_based_on_those_of_the_preview() {
+        let mut project = project("services:\n  a: {build: ., depends_on: [b]}\n  b: {build: ., image: my/base}\n");
+        project.make_preview("shop", "shop-pr-1", "pr-1", false).unwrap();
+        let builds = project.take_builds("shop-pr-1", Path::new("/x")).unwrap();
+        let options = Vec::from_iter(builds.iter().map(|build| build.options[2..].join(" ")));
+        assert_eq!(options, ["", "--build-context my/base=docker-image://shop-pr-1-b:latest"]);
     }
 }

@@ -91,7 +91,12 @@ pub fn first_backup(service: &Value) -> Option<String> {
     let mounts = service.pointer("/Spec/TaskTemplate/ContainerSpec/Mounts")?.as_array()?;
     let is_backed_up = |mount: &&Value| mount["Type"] == "volume" && mount["ReadOnly"] != true && uncovered(mount).is_none();
     let volume = mounts.iter().filter(is_backed_up).map(|mount| text(mount, "/Source")).find(|name| !name.contains("{{"))?;
-    let is_waiting = service["Backup"].is_object() && items(service).next().is_none();
+    let labels = serde_json::from_value(service["Spec"]["Labels"].clone()).unwrap_or_default();
+    // The managers make the first backup for the settings of the swarm at once.
+    let is_protected = [skep_options::backup::BACKUP, skep_options::backup::TO]
+        .iter()
+        .any(|label| skep_options::protect::has_added(&labels, label));
+    let is_waiting = !is_protected && service["Backup"].is_object() && items(service).next().is_none();
     is_waiting
         .then(|| format!("{volume} has no backup before the first scheduled one. To make one now: skep volume backup {volume}"))
 }
@@ -139,6 +144,9 @@ mod tests {
         assert!(why[0].starts_with("  Not in the backups: /uploads is a bind mount of /srv/uploads"), "{why:?}");
         assert!(why[3].ends_with("To make one now: skep volume backup pg"), "{why:?}");
         assert_eq!(first_backup(&json!({"Spec": spec, "Backup": {"Volumes": {"pg": {}}}})), None);
+        let mut protected = spec.clone();
+        protected["Labels"][skep_options::protect::ADDED] = skep_options::backup::TO.into();
+        assert_eq!(first_backup(&json!({"Spec": protected, "Backup": {}})), None);
         spec["Labels"][DUMP] = "pg_dump".into();
         assert_eq!(not_backed_up(&spec), [""; 0]);
     }

@@ -344,6 +344,7 @@ impl Images for LocalImages {
     async fn import(&self, archive: Upload, import: ImportParameters) -> Result<String> {
         let reference = import.reference.clone();
         let id = self.store.import(archive, import).await?;
+        self.store.note_loaded(&id)?;
         self.publish("import", &id, &reference);
         Ok(id)
     }

@@ -190,8 +190,7 @@ impl ImageStore {
             diff_id: layer.diff_id.clone(),
             size: layer.size,
             created: layer.created,
-            // An imported layer may be much older.
-            last_used: clock::now(),
+            last_used: layer.created,
             uses: 0,
             boot: if is_fresh { self.boot.clone() } else { String::new() },
         };

@@ -57,7 +57,7 @@ pub(crate) struct Index {
     /// IDs of the builds that `skep up` has deployed. They are removed when they have neither a tag nor a version of a stack.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) deployed: BTreeSet<String>,
-    /// IDs of the images that the administrator has loaded from archives, except for sent files.
+    /// IDs of the images that the administrator has loaded or imported from archives, except for sent files.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) loaded: BTreeSet<String>,
     /// Images with the same names for other platforms: by full tag, the ID of the image and the digest of the index from which

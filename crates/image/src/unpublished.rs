@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use skep_types::clock;
-use skep_types::image::{HeldImage, MAX_REPORTED};
+use skep_types::image::{HeldImage, ImagePin, MAX_REPORTED};
 use skep_types::reference::Reference;
 use skep_types::sync::lock;
 
@@ -81,7 +81,11 @@ impl Index {
         let mut found: BTreeMap<&String, Vec<String>> = BTreeMap::new();
         let tags = self.tags.keys().filter_map(|full| Some((full, self.only_here(full)?)));
         let digests = self.unpublished.iter().filter_map(|full| Some((full, self.digests.get(full)?)));
-        for (full, id) in tags.chain(digests) {
+        // The files that a key has sent have no digest reference until a node requests them, for which it must find them.
+        let start = format!("{HUB}library/{}:", ImagePin::MOUNTED);
+        let sent =
+            self.tags.iter().filter(|(full, _)| !full.starts_with(HUB) && crate::owner::original(full).starts_with(&start));
+        for (full, id) in tags.chain(digests).chain(sent) {
             found.entry(id).or_default().push(full.clone());
         }
         let image = |(id, names): (&String, Vec<String>)| HeldImage {
@@ -178,6 +182,13 @@ mod tests {
         assert_eq!(held(&index), Vec::<String>::new());
         index.refer(API, "sha256:1", "old");
         assert!(index.unpublished.is_empty(), "the registry still has it");
+    }
+
+    #[test]
+    fn only_the_files_of_a_key_are_held_by_their_tag() {
+        let [files, build] = ["skep-files:web", "web:1"].map(|name| format!("stack-shop.invalid/docker.io/library/{name}"));
+        let held = index(&[(&files, "files"), (&build, "build")]).held(|_, _| 0);
+        assert_eq!(Vec::from_iter(held.iter().map(|image| &image.id)), ["files"]);
     }
 
     #[test]

@@ -195,6 +195,15 @@ impl KeyBackend {
         Ok(stack)
     }
 
+    /// Checks a volume that a service of the key has or may get.
+    pub(super) async fn check_mountable(&self, name: &str) -> ApiResult<()> {
+        match self.check(&self.key.stack, |rules| rules.check_mounted(name)).await {
+            Ok(()) => Ok(()),
+            // It may be that of a preview.
+            Err(_) => self.check_volume(name).await.map(drop),
+        }
+    }
+
     async fn check_service(&self, stack: &str, spec: &ServiceSpec) -> ApiResult<()> {
         self.check(stack, |rules| rules.check_service(spec, Stage::Final)).await
     }

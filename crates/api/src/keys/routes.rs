@@ -63,6 +63,8 @@ pub(super) fn router(app: ApiState) -> Router {
         .route("/grpc", post(buildkit::grpc))
         .route("/images/json", get(images::list))
         .route("/images/create", post(images::create))
+        // The pattern for names would take it.
+        .route("/images/prune", post(refuse))
         .route("/images/load", post(images::load))
         .route("/images/{*name}", get(images::get).post(images::post).delete(fill::remove_image))
         .route("/distribution/{*name}", get(images::distribution))
@@ -103,7 +105,7 @@ async fn volume_nodes(app: State<ApiState>, Extension(key): Key, name: Path<Stri
     let services = key.own_services().await?;
     let mut mounts = services.iter().flat_map(|service| &service.spec.task.container.mounts);
     if !mounts.any(|mount| mount.kind == MountKind::Volume && mount.source == *name) {
-        key.check_volume(&name).await?;
+        key.check_mountable(&name).await?;
     }
     swarm_volumes::nodes_with_files(app, name).await
 }

@@ -34,7 +34,7 @@ pub(super) fn own<'a>(key: &StackKey, stack: &'a str) -> Result<OwnStack<'a>, St
     key.own(stack).ok_or_else(|| {
         let main = if key.is_for_previews { String::new() } else { format!("the stack {} and ", key.stack) };
         let what = if stack.is_empty() { "an object outside of a stack".to_owned() } else { format!("the stack {stack}") };
-        format!("this key cannot use {what}: it is for {main}previews of {} with names such as {PREVIEW_PREFIX}42", key.stack)
+        format!("this key cannot use {what}: it is for {main}previews of {} with the names {PREVIEW_PREFIX}NUMBER", key.stack)
     })
 }
 
@@ -299,7 +299,7 @@ impl<'a> Rules<'a> {
         let (what, remedy) = match need {
             Need::Host { what, .. } => (what.clone(), deploy.to_owned()),
             Need::Image(name) => {
-                let remedy = "build it, or make its registry reachable (--with-registry-auth)";
+                let remedy = "make its registry reachable (--with-registry-auth), or build it under a name without a registry";
                 (format!("the image {name} without a digest"), remedy.to_owned())
             }
             Need::Volume(name) => (format!("the volume {name}"), deploy.to_owned()),
@@ -310,6 +310,10 @@ impl<'a> Rules<'a> {
             }
             Need::File(kind, name) | Need::EntryFile(kind, name) => {
                 (format!("the {} {name}", kind.as_str()), deploy.to_owned())
+            }
+            // No grant would help.
+            Need::HostName(HostPath { host, .. }) if self.is_taken(need) => {
+                (format!("the host name {host}, which another stack has"), deploy.to_owned())
             }
             Need::HostName(HostPath { host, path }) => {
                 let main = match self.own {

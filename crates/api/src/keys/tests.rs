@@ -164,6 +164,7 @@ fn earlier_rights_end_when_another_stack_takes_the_object() {
         swarm.deploy("wiki", &taken);
         assert!(!swarm.allows("shop", &given), "{given}");
         assert!(!swarm.allows("shop-pr-1", &host("pr-1.shop.test")));
+        assert!(swarm.check("shop", &given).is_err_and(|refusal| !refusal.contains("--host")));
     }
     let secret = |id: u128| {
         let file = json!({"Name": "a", "UID": "0", "GID": "0", "Mode": 256});

@@ -133,7 +133,7 @@ fn unreachable(program: ErrorStyle, socket: &str, cause: &str, denied: bool) -> 
                         .to_owned()
                 }
                 None if Path::new("/run/systemd/system").is_dir() => {
-                    "Start it with `sudo systemctl start skep`, or run `skep daemon` as root".to_owned()
+                    "Start it with `sudo systemctl start skep`, or run `skep daemon` as root. For other servers, see `skep host add --help`".to_owned()
                 }
                 None => "This host has no systemd: run `skep daemon` as root".to_owned(),
             };

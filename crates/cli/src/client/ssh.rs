@@ -160,8 +160,6 @@ impl SshAddress {
         if let Some(control) = &self.login {
             // The login has no session during a local build. It is closed explicitly, so the time is only an upper limit.
             command.args(["-o", "ControlMaster=auto", "-o", "ControlPersist=1h", "-S"]).arg(control);
-            // A lost network must not block the command forever.
-            command.args(["-o", "ServerAliveInterval=15", "-o", "ServerAliveCountMax=4"]);
         }
         if let Some(shared) = &self.shared {
             command.args(["-o", "ControlMaster=no", "-o", "BatchMode=yes"]);
@@ -191,6 +189,8 @@ impl SshAddress {
     /// Starts `ssh` and uses its standard input and output as the connection to the daemon.
     pub(super) fn connect(&self) -> std::io::Result<Box<dyn Io>> {
         let mut command = self.command();
+        // A lost host must not block the command forever.
+        command.args(["-o", "ServerAliveInterval=15", "-o", "ServerAliveCountMax=4"]);
         command.args(["--", &self.host, &self.remote_command()]);
         let mut child = command
             .stdin(Stdio::piped())
@@ -201,14 +201,15 @@ impl SshAddress {
         let (Some(input), Some(output)) = (child.stdin.take(), child.stdout.take()) else {
             return Err(std::io::Error::other("run ssh: standard input and output are not available"));
         };
-        Ok(Box::new(ChildIo { _child: child, input, output }))
+        Ok(Box::new(ChildIo { _child: child, input: Some(input), output }))
     }
 }
 
 /// Standard input and output of a child process as a connection. The process is killed when the connection is dropped.
 struct ChildIo {
     _child: Child,
-    input: ChildStdin,
+    /// `None` after the end of the input. Only closing a pipe passes that on.
+    input: Option<ChildStdin>,
     output: ChildStdout,
 }
 
@@ -220,13 +221,16 @@ impl AsyncRead for ChildIo {
 
 impl AsyncWrite for ChildIo {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<std::io::Result<usize>> {
-        Pin::new(&mut self.input).poll_write(cx, buf)
+        let closed = || Poll::Ready(Err(std::io::ErrorKind::BrokenPipe.into()));
+        self.input.as_mut().map_or_else(closed, |input| Pin::new(input).poll_write(cx, buf))
     }
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<std::io::Result<()>> {
-        Pin::new(&mut self.input).poll_flush(cx)
+        self.input.as_mut().map_or(Poll::Ready(Ok(())), |input| Pin::new(input).poll_flush(cx))
     }
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<std::io::Result<()>> {
-        Pin::new(&mut self.input).poll_shutdown(cx)
+        std::task::ready!(self.as_mut().poll_flush(cx))?;
+        self.input = None;
+        Poll::Ready(Ok(()))
     }
 }
 

@@ -91,7 +91,13 @@ type StoredContext = (Value, BTreeMap<String, Vec<u8>>);
 
 fn load(app: &App, name: &str) -> Result<StoredContext, Failure> {
     if name == DEFAULT {
-        return Ok((context::new_meta(DEFAULT, "", &app.unversioned().host(), false), BTreeMap::new()));
+        let variable = std::env::var("DOCKER_HOST").ok().filter(|host| !host.is_empty());
+        let host = if app.context == DEFAULT {
+            app.unversioned().host()
+        } else {
+            app.at_engine(variable.as_deref())?.unversioned().host()
+        };
+        return Ok((context::new_meta(DEFAULT, "", &host, false), BTreeMap::new()));
     }
     Ok((metadata(app, name)?, context::tls_files(&app.config, name)?))
 }

@@ -213,6 +213,10 @@ async fn events(app: &App, matches: &Matches) -> Result<u8, Failure> {
 }
 
 async fn dial_stdio(app: &App, matches: &Matches) -> Result<u8, Failure> {
+    // The SSH server runs this in the place of each command, which would otherwise seem to have succeeded.
+    if matches.given("key") && std::env::var("SSH_ORIGINAL_COMMAND").is_ok_and(|command| !command.contains("dial-stdio")) {
+        return Err(Failure::new("the key of a stack runs no command on the server: use skep --host ssh://root@MANAGER up"));
+    }
     let connection = match matches.text("key") {
         Some(id) => Box::new(
             app.unversioned().hijack(&format!("/skep/v1/stack-keys/{}/connect", crate::client::escape(id)), None).await?.io,

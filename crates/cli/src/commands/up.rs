@@ -172,14 +172,14 @@ async fn build_images(
     stack: &mut Stack,
 ) -> Result<Vec<String>, Failure> {
     if matches.on("no-build") {
-        let running = build::of_other_owner(app, stack, builds, before).await?;
+        let mut running = build::of_other_owner(app, stack, builds, before).await?;
+        let own = builds.iter().filter(|build| !running.contains(&build.image));
+        running.extend(build::check_built(app, stack, own, before).await?);
         stack
             .services
             .iter_mut()
             .filter(|service| running.contains(&service.image))
             .for_each(|service| service.pull = PullPolicy::Never);
-        let own = builds.iter().filter(|build| !running.contains(&build.image));
-        build::check_built(app, &stack.name, own).await?;
     }
     let outdated = build::all(app, matches, builds).await?;
     for service in &mut stack.services {

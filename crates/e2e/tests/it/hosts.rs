@@ -56,6 +56,7 @@ fn hosts_are_added_upgraded_and_removed_over_ssh() {
     problems_are_reported_at_once(w);
     hosts_are_upgraded_one_after_the_other(w);
 
+    fails(w, "node1", "skep host rm node3 </dev/null", &["Nothing was changed"]);
     ok(w, "node1", "skep host rm --force node3");
     let nodes = ok(w, "node1", "skep node ls --format '{{.Hostname}}'");
     assert!(!nodes.contains("node3"), "{nodes}");

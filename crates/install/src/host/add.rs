@@ -13,7 +13,7 @@ use skep_cli::grammar::Matches;
 use skep_cli::options;
 use skep_cli::output::{print, time, warn};
 use skep_cli::response::typed;
-use skep_cli::terminal::confirm;
+use skep_cli::terminal::require_yes;
 use skep_own_api::access::{CreatedToken, TokenBody};
 use tokio::sync::Semaphore;
 
@@ -78,7 +78,7 @@ fn remaining(facts: &probe::ProbeFacts, swarm: &probe::SwarmRequirements, from_d
 }
 
 /// Returns advice about the size of the swarm.
-fn advice(nodes: &[Value]) -> Vec<String> {
+pub(super) fn advice(nodes: &[Value]) -> Vec<String> {
     let managers = nodes.iter().filter(|n| n["Spec"]["Role"] == "manager").count();
     let mut advice = Vec::new();
     if managers > 0 && managers % 2 == 0 {
@@ -153,8 +153,8 @@ pub(super) async fn add(app: &App, matches: &Matches) -> Result<u8, Failure> {
         return Err(Failure::new("invalid --format: the only format is json"));
     }
     let warning = "WARNING! Hosts that belong to another swarm leave it, and the tasks that it runs there end.";
-    if matches.on("leave-other") && !matches.on("dry-run") && !confirm(matches.on("force"), warning)? {
-        return Ok(0);
+    if matches.on("leave-other") && !matches.on("dry-run") {
+        require_yes(matches.on("force"), warning)?;
     }
     let new = NewSwarm::requested(app, matches, &targets).await?;
     let app = new.as_ref().map_or(app, |new| &new.app);
@@ -337,12 +337,17 @@ impl<'a> Adding<'a> {
                 .map_err(|e| vec![format!("{}: {e}", step.name())])?;
         }
         let mut summary = facts.summary();
-        if founding.is_some() && facts.rights == probe::Rights::Sudo {
+        // After the loss of a manager, the context needs another one.
+        let serves_context =
+            founding.is_some() || (self.role(number) == "manager" && self.app.unversioned().host().starts_with("ssh://"));
+        if serves_context && facts.rights == probe::Rights::Sudo {
             let user = &facts.user;
             session
                 .run(JOIN_GROUP)
                 .await
                 .map_err(|e| vec![format!("add user {user} to the group of the daemon's socket: {e}")])?;
+            // A login that the user's configuration keeps open lacks the group. Its sessions continue, and usually there is none.
+            let _ = target.login.command().args(["-O", "stop", "--", target.login.host()]).output().await;
             summary += &format!("; user {user} may use its daemon");
         }
         let id = match facts.member(&swarm) {

@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use serde_json::Value;
 use skep_cli::app::{App, Failure};
 use skep_own_api::network::{NetworkFinding, NetworkState};
 
@@ -29,11 +30,18 @@ pub(super) fn connection_faults(report: &NetworkState, peer: Option<&str>) -> Ve
     faults.map(|finding| finding.text.clone()).collect()
 }
 
-/// Runs the network doctor on a node, or on the manager that answers this client.
+/// Runs the network doctor on a node, or on the manager that answers this client. Nodes that are down are no fault of that one.
 pub(super) async fn doctor(app: &App, node: Option<&str>) -> Result<NetworkState, String> {
     let remote = node.map(|id| app.at_node(id));
     let client = remote.as_ref().unwrap_or(app).unversioned();
-    client.get_as("/skep/v1/network/doctor").await.map_err(|e| Failure::from(e).message)
+    let failed = |e| Failure::from(e).message;
+    let mut state: NetworkState = client.get_as("/skep/v1/network/doctor").await.map_err(failed)?;
+    if !connection_faults(&state, None).is_empty() {
+        let nodes: Vec<Value> = app.unversioned().get_as("/nodes").await.map_err(failed)?;
+        let is_down = |id: &str| nodes.iter().any(|node| node["ID"] == id && node["Status"]["State"] == "down");
+        state.findings.retain(|finding| !finding.peer.as_deref().is_some_and(is_down));
+    }
+    Ok(state)
 }
 
 /// Checks the members among the hosts and adds the faults to their reports.

@@ -13,8 +13,8 @@ pub(super) struct Members<'a> {
     pub(super) app: &'a App,
     pub(super) client: &'a Client,
     pub(super) nodes: Vec<Value>,
-    /// ID of this host's node, if the command uses the local daemon.
-    local: Option<String>,
+    /// ID of the manager that the command uses.
+    serving: String,
     pub(super) logins: Logins,
     sockets: SocketDir,
 }
@@ -40,14 +40,18 @@ impl<'a> Members<'a> {
         let client = app.client().await?;
         let nodes = client.call("GET", "/nodes", None).await?.as_array().cloned().unwrap_or_default();
         let info = client.call("GET", "/info", None).await?;
-        let is_local = cfg!(target_os = "linux") && app.unversioned().host().starts_with("unix://");
-        let local = is_local.then(|| text(&info["Swarm"]["NodeID"]).to_owned());
-        Ok(Self { app, client, nodes, local, logins: Logins::load(app), sockets: SocketDir::create()? })
+        let serving = text(&info["Swarm"]["NodeID"]).to_owned();
+        Ok(Self { app, client, nodes, serving, logins: Logins::load(app), sockets: SocketDir::create()? })
     }
 
     /// True if this is the node of the daemon that the command uses, on this host.
     pub(super) fn is_local(&self, node: &Value) -> bool {
-        self.local.as_deref() == node["ID"].as_str()
+        cfg!(target_os = "linux") && self.app.unversioned().host().starts_with("unix://") && self.is_serving(node)
+    }
+
+    /// True for the manager that the command uses.
+    pub(super) fn is_serving(&self, node: &Value) -> bool {
+        node["ID"] == self.serving.as_str()
     }
 
     /// Connects to the host of a node as root.

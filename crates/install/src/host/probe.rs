@@ -186,6 +186,12 @@ impl ProbeFacts {
                 // It may belong to this swarm: a locked manager does not know its node ID yet.
                 let text = "it is a manager that waits for its unlock key: run `skep swarm unlock` on that host first";
                 problems.push(text.to_owned());
+            } else if !swarm.leave_other && swarm.nodes.is_empty() {
+                // This may be a second computer of the same operator.
+                let context = "`skep context create NAME --docker host=ssh://USER@MANAGER` and `skep context use NAME`";
+                problems.push(format!(
+                    "it belongs to another swarm than a new one: to use that swarm, run {context}. --leave-other ends it"
+                ));
             } else if !swarm.leave_other {
                 let text =
                     "it belongs to another swarm: run `skep swarm leave --force` on that host first, or use --leave-other";

@@ -8,9 +8,9 @@ use skep_cli::client::{escape, query};
 use skep_cli::commands::node::{set_field, update_spec, volumes};
 use skep_cli::grammar::Matches;
 use skep_cli::options::filter;
-use skep_cli::output::print;
+use skep_cli::output::{print, warn};
 use skep_cli::progress::drain::active_tasks;
-use skep_cli::terminal::confirm;
+use skep_cli::terminal::require_yes;
 
 use super::member::{self, Members};
 use super::{text, wait_until, with_leader};
@@ -29,6 +29,13 @@ pub(super) async fn remove(app: &App, matches: &Matches) -> Result<u8, Failure> 
     }
     for node in &nodes {
         check(node, is_lost, members.is_local(node))?;
+        if members.is_serving(node) {
+            let other = "`skep context update NAME --docker host=ssh://USER@MANAGER`";
+            return Err(Failure::new(format!(
+                "{} is the manager that this command uses: select another one first, with {other}",
+                member::name(node)
+            )));
+        }
     }
     let keep_data = matches.on("keep-data");
     let names: Vec<&str> = nodes.iter().map(member::name).collect();
@@ -38,15 +45,15 @@ pub(super) async fn remove(app: &App, matches: &Matches) -> Result<u8, Failure> 
         let left = volumes::services_at_risk(app, &nodes.iter().collect::<Vec<_>>(), false).await?;
         warning = format!("{warning}\n{}", volumes::describe(&left)).trim_end().to_owned();
     }
-    if !confirm(is_forced, &warning)? {
-        return Ok(0);
-    }
+    require_yes(is_forced, &warning)?;
     for node in &nodes {
         let removed = if is_lost { forget(&members, node).await } else { uninstall(&members, node, keep_data).await };
         removed.map_err(|e| Failure::new(format!("{}: {e}", member::name(node))))?;
         members.logins.set(text(&node["ID"]), None)?;
         print(&format!("{}\n", member::name(node)))?;
     }
+    members.nodes.retain(|other| nodes.iter().all(|node| node["ID"] != other["ID"]));
+    super::add::advice(&members.nodes).iter().for_each(|text| warn(text));
     Ok(0)
 }
 

@@ -12,7 +12,7 @@ use skep_cli::app::{App, Failure};
 use skep_cli::client::{Client, escape};
 use skep_cli::grammar::Matches;
 use skep_cli::output::{human::cause, print};
-use skep_cli::terminal::confirm;
+use skep_cli::terminal::require_yes;
 
 use super::swarm::Membership;
 use super::{
@@ -34,9 +34,7 @@ pub(super) async fn uninstall(_: &App, matches: &Matches) -> Result<u8, Failure>
         print("Skep is not installed on this host\n")?;
         return Ok(0);
     }
-    if !confirm(matches.on("force"), &warning(info.as_ref(), keep_data))? {
-        return Ok(0);
-    }
+    require_yes(matches.on("force"), &warning(info.as_ref(), keep_data))?;
     let mut changes = Changes::default();
     if let Some(info) = &info {
         if let Some(membership) = Membership::of(info) {

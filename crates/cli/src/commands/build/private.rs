@@ -28,7 +28,8 @@ fn is_private(path: &Path, name: &str) -> bool {
     let mut start = Vec::new();
     // The build reports files that cannot be read.
     let _ = File::open(path).and_then(|file| file.take(MAX_READ).read_to_end(&mut start));
-    String::from_utf8_lossy(&start).contains("PRIVATE KEY-----")
+    // `skep protect` writes the second kind into the directory of the project.
+    ["PRIVATE KEY-----", "SKEP_BACKUP_KEY="].iter().any(|mark| String::from_utf8_lossy(&start).contains(mark))
 }
 
 /// Returns the private files below `root` that `choose` takes, relative to it.
@@ -75,12 +76,13 @@ mod tests {
             ("deploy/ca.pem", "-----BEGIN CERTIFICATE-----"),
             ("node_modules/x/test.key", key),
             ("ignored/tls.key", key),
+            ("skep-recovery.key", "SKEP_BACKUP_KEY=1"),
         ] {
             let path = dir.path().join(name);
             fs::create_dir_all(path.parent().expect("a parent")).and_then(|()| fs::write(&path, text)).expect("written");
         }
         let found = find(dir.path(), |path, _| if path == Path::new("ignored") { Choice::Skip } else { Choice::Take });
-        let expected = [".env", ".env.production", "deploy/id_ed25519"].map(PathBuf::from);
+        let expected = [".env", ".env.production", "deploy/id_ed25519", "skep-recovery.key"].map(PathBuf::from);
         assert_eq!(BTreeSet::from_iter(found), expected.into());
     }
 }

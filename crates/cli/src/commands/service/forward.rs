@@ -12,7 +12,7 @@ use crate::grammar::{Arity, Command, Matches};
 use crate::output::human::cause;
 use crate::output::{print, warn};
 
-/// Max connections at a time. Each takes a tunnel of the manager, and over SSH a process. Further ones wait.
+/// Max connections at a time. Each takes a tunnel of the manager, and over SSH a process.
 const MAX_CONNECTIONS: usize = 64;
 
 pub(super) const FORWARD: Command = Command::new(
@@ -71,8 +71,13 @@ async fn forward(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let mut interrupt = std::pin::pin!(tokio::signal::ctrl_c());
     loop {
         tokio::select! {
-            accepted = listener.accept(), if open.len() < MAX_CONNECTIONS => {
-                open.push(serve(app, service, port, accepted.map_err(failed)?.0));
+            accepted = listener.accept() => {
+                let (client, _) = accepted.map_err(failed)?;
+                if open.len() < MAX_CONNECTIONS {
+                    open.push(serve(app, service, port, client));
+                } else {
+                    warn(&format!("A connection was refused, because {MAX_CONNECTIONS} are open: let the program use fewer"));
+                }
             }
             Some(()) = open.next() => {}
             _ = &mut interrupt => return Ok(0),

@@ -5,7 +5,7 @@ use serde_json::Value;
 use skep_units::text::printable;
 
 use crate::app::{App, Failure};
-use crate::client::{Client, query};
+use crate::client::{Client, ClientError, query};
 use crate::commands::container;
 use crate::commands::tasks::{self, Names};
 use crate::grammar::Matches;
@@ -55,12 +55,15 @@ fn running_tasks(all: &[Value], slot: Option<&str>, names: &Names) -> Vec<Runnin
 async fn resolve(client: &Client, argument: &str) -> Result<(Vec<RunningTask>, Names), Failure> {
     for (service, slot) in interpretations(argument) {
         let path = query("/tasks", &[("filters", &format!("{{\"service\":[{}]}}", Value::from(service)))]);
-        let Ok(found) = client.call("GET", &path, None).await else { continue };
+        let found = match client.call("GET", &path, None).await {
+            Err(ClientError::Refused { status: 400 | 404, .. }) => continue,
+            result => result?,
+        };
         let found = found.as_array().cloned().unwrap_or_default();
         let names = tasks::names(client, &found).await?;
         let running = running_tasks(&found, slot, &names);
         if running.is_empty() {
-            let which = slot.map_or_else(String::new, |p| format!(" in {p}"));
+            let which = slot.map_or_else(String::new, |p| format!(" in the slot or node {p}"));
             return Err(Failure::new(format!("no task of service {service} runs{which}: see `service ps {service}`")));
         }
         return Ok((running, names));
@@ -77,7 +80,10 @@ async fn resolve(client: &Client, argument: &str) -> Result<(Vec<RunningTask>, N
             }
             Ok((running, names))
         }
-        Err(_) => Err(Failure::new(format!("no such service or task: {argument}"))),
+        Err(ClientError::Refused { status: 400 | 404, .. }) => {
+            Err(Failure::new(format!("no such service or task: {argument}")))
+        }
+        Err(error) => Err(error.into()),
     }
 }
 

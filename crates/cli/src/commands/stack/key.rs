@@ -101,7 +101,7 @@ async fn add(app: &App, matches: &Matches) -> Result<u8, Failure> {
     print(&format!("{}\n", key.id))?;
     let stack = &key.stack;
     let what = if key.previews { format!("previews of {stack}") } else { format!("{stack} and its previews") };
-    note(&format!("With this key, ssh://root@MANAGER deploys {what}. Previews have names such as pr-42.\n"));
+    note(&format!("With this key, ssh://root@MANAGER deploys {what}. Previews have the names pr-NUMBER.\n"));
     if !key.has_services {
         note(&format!(
             "The stack {stack} is not deployed, so the key has only the host names and ports of --host and --port.\n"

@@ -58,6 +58,11 @@ async fn remove_stack(client: &Client, stack: &str, detach: bool) -> Result<(), 
     services.extend(fetch::all(client, "/services", &jobs_of_stack(stack)).await?);
     services.sort_by(|a, b| text(&a["Spec"]["Name"]).cmp(text(&b["Spec"]["Name"])));
     if services.is_empty() && secrets.is_empty() && configs.is_empty() && networks.is_empty() {
+        // The key of another stack sees nothing either.
+        let state = client.call("GET", &format!("/skep/v1/stacks/{}/deploy", escape(stack)), None).await;
+        if let Err(refusal @ ClientError::Refused { status: 403, .. }) = state {
+            return Err(refusal.into());
+        }
         warn(&format!("Nothing found in stack: {stack}"));
         return Ok(());
     }

@@ -99,20 +99,34 @@ pub(super) async fn of_other_owner(
 }
 
 /// For `--no-build`: fails if no manager has an image that only a build can provide. A public registry may have a stranger's image of that name.
-pub(super) async fn check_built(app: &App, stack: &str, builds: impl Iterator<Item = &ServiceBuild>) -> Result<(), Failure> {
-    let has_derived_name = |build: &&ServiceBuild| build.image == format!("{}-{}:latest", stack.to_lowercase(), build.service);
+/// Returns those of them that services already run. Copies have no names, so this happens when the builder is lost.
+pub(super) async fn check_built(
+    app: &App,
+    stack: &Stack,
+    builds: impl Iterator<Item = &ServiceBuild>,
+    before: &DeployedServices,
+) -> Result<Vec<String>, Failure> {
+    let mut kept = Vec::new();
+    let has_derived_name =
+        |build: &&ServiceBuild| build.image == format!("{}-{}:latest", stack.name.to_lowercase(), build.service);
     for ServiceBuild { service, image, position, .. } in builds.filter(has_derived_name).collect::<Vec<_>>() {
         if sources::image_id(app, image).await?.is_some() {
             continue;
         }
         let listed: Vec<ListedImage> = app.unversioned().get_as("/skep/v1/swarm/images").await?;
         let is_built = |one: &ListedImage| one.builder.as_ref().is_some_and(|builder| !builder.hostname.is_empty());
-        if !listed.iter().any(|one| one.names.contains(image) && is_built(one)) {
+        if listed.iter().any(|one| one.names.contains(image) && is_built(one)) {
+            continue;
+        }
+        let runs_it = |name: &str| before.spec(name).is_some_and(|spec| spec["Labels"][IMAGE] == image.as_str());
+        if !stack.services.iter().filter(|service| service.image == *image).all(|service| runs_it(&service.name)) {
             let remedy = "omit --no-build, or start the manager that has built it";
             return Err(Failure::new(format!("{position}: service {service}: no manager has a build named {image}: {remedy}")));
         }
+        warn(&format!("WARNING: this manager knows no build named {image}, so {service} keeps its image"));
+        kept.push(image.clone());
     }
-    Ok(())
+    Ok(kept)
 }
 
 /// Returns the arguments of the command `build`.

@@ -22,6 +22,7 @@ services:
   db:
     image: busybox:1.28
     command: sleep 9999
+    volumes: [./password:/sent:ro]
     stop_signal: KILL
     deploy: {update_config: {monitor: 1s}, placement: {constraints: [node.role==worker]}}
 secrets: {password: {file: password}}
@@ -117,7 +118,10 @@ fn deploys_and_returns(shop: &Project, id: &str) {
 
 fn previews(shop: &Project) {
     shop.sh("as pr up").fails("this key cannot use the stack shop");
-    shop.sh("as pr up --preview demo").fails("previews of shop with names such as pr-42");
+    shop.sh("as pr up --preview demo").fails("previews of shop with the names pr-NUMBER");
+    shop.sh("as pr stack rm shop").fails("this key cannot use the stack shop");
+    shop.sh("as pr volume ls --swarm").fails("no node has answered");
+    shop.sh("SSH_ORIGINAL_COMMAND='skep up' skep system dial-stdio --key 1 </dev/null").fails("runs no command");
     assert_eq!(shop.sh("as pr up --preview pr-1 --dry-run").code, 2);
     let preview = shop.sh("as pr up --preview pr-1");
     assert!(preview.code == 0 && preview.out.contains("pr-1.shop.test") && !preview.err.contains("key"), "{preview:?}");
@@ -146,8 +150,8 @@ fn refusals(shop: &Project) {
         ("deploy: {labels: {skep.host: bank.test, skep.host.port: '80'}}", "", "--host bank.test"),
         ("volumes: [other:/mnt]", "volumes: {other: {external: true}}", "other"),
         ("volumes: [mine:/mnt]", "volumes: {mine: {name: other}}", "the volume other"),
-        ("secrets: [other]", "secrets: {other: {external: true}}", "other"),
-        ("networks: [other]", "networks: {other: {external: true}}", "other"),
+        ("secrets: [other]", "secrets: {other: {external: true}}", "an administrator must"),
+        ("networks: [other]", "networks: {other: {external: true}}", "an administrator must"),
     ] {
         shop.write("compose.override.yaml", &format!("services: {{db: {{{service}}}}}\n{rest}"));
         shop.sh("as ci up --no-build --yes").fails(cause);

@@ -104,8 +104,8 @@ fn compose_file_names_caches(bed: &Testbed, here: &Path, cache: &str) {
 fn image_of_two_platforms_keeps_its_digest() {
     with_each_client(|client, registry, name| {
         let bed = client.bed;
-        let dockerfile = "FROM --platform=$BUILDPLATFORM base:1 AS make\nARG TARGETARCH\nRUN echo $TARGETARCH > /arch\n\
-                          FROM scratch\nCOPY --from=make /bin/busybox /arch /\n";
+        let dockerfile = "FROM --platform=$BUILDPLATFORM base:1 AS make\nARG TARGETARCH\nRUN echo $TARGETARCH > /arch && cp /bin/cat /cat\n\
+                          FROM scratch\nCOPY --from=make /cat /arch /\n";
         let here = context(bed, name, &[("Dockerfile", dockerfile)]);
         let sh = |line: &str| bed.sh("manager", &format!("cd {} && {line}", here.display())).ok();
         let raw = |place: &str| sh(&format!("skopeo inspect --raw --tls-verify=false {place}"));
@@ -114,7 +114,7 @@ fn image_of_two_platforms_keeps_its_digest() {
         // The store first has one of the images with another manifest.
         client.run(&here, "build --platform linux/amd64 -t single .").ok();
         client.run(&here, &format!("build {both} -t {built} --push --iidfile id .")).ok();
-        assert_eq!(client.output(&sh("cat id"), &["/busybox", "cat", "/arch"]), "amd64");
+        assert_eq!(client.output(&sh("cat id"), &["/cat", "/arch"]), "amd64");
         let index = raw(&format!("docker://{built}"));
         client.run(&here, &format!("build {both} -o type=oci,dest=oci.tar -o type=local,dest=files .")).ok();
         assert_eq!(raw("oci-archive:oci.tar"), index);
@@ -129,7 +129,7 @@ fn image_of_two_platforms_keeps_its_digest() {
         let child = context(bed, &format!("{name}-child"), &[("Dockerfile", &format!("FROM {built}\nCOPY Dockerfile /\n"))]);
         client.run(&child, "build --platform linux/amd64,linux/arm64 -o files .").ok();
         assert_eq!(sh(&format!("cat {}/files/*/arch", child.display())), "amd64\narm64");
-        assert_eq!(client.output(&built, &["/busybox", "cat", "/arch"]), "amd64");
+        assert_eq!(client.output(&built, &["/cat", "/arch"]), "amd64");
 
         let index = add_attestation(&sh, &registry.name(""), name, &index);
         empty(bed);

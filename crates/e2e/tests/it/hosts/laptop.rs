@@ -152,6 +152,11 @@ fn private_port_comes_to_the_laptop(w: &mut Testbed) {
     await_answer(w);
     ok(w, LAPTOP, "head -c 3000000 /dev/urandom > ../value && redis-cli -p 16379 -x set big < ../value");
     ok(w, LAPTOP, "redis-cli -p 16379 --raw get big | cmp -n 3000000 - ../value && redis-cli -p 16379 del big");
+    // Redis only ends a connection when its client has.
+    wait("the end of the earlier connections", || {
+        let (_, clients) = w.run(LAPTOP, "redis-cli -p 16379 client list | wc -l");
+        that(clients.trim() == "1", clients)
+    });
     fails(w, LAPTOP, "skep -c prod service forward shop_db 16379:6379", &["choose another port"]);
     ok(w, SERVER, "skep service update -q --force shop_db");
     await_answer(w);

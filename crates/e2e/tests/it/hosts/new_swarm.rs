@@ -43,6 +43,7 @@ fn computer_without_a_daemon_starts_a_swarm_as_a_user_with_sudo() {
     let added = ok(w, LAPTOP, "skep host add admin@192.0.2.12 root@192.0.2.13");
     assert!(added.contains("user admin may use its daemon"), "{added}");
     assert_eq!(ok(w, LAPTOP, ROLES).trim(), "node2:manager node3:worker");
+    fails(w, LAPTOP, "skep host rm --force node2", &["the manager that this command uses"]);
 }
 
 mod long {
