@@ -18,7 +18,7 @@ impl Execs for LocalObjects {
     }
 
     async fn check(&self, id: &str) -> Result<ExecInfo> {
-        self.0.exec_check(id)
+        self.0.exec_check(id).await
     }
 
     async fn start(&self, id: &str) -> Result<Stdio> {

@@ -117,6 +117,7 @@ impl Engine {
                 }
             }
         }
+        self.await_read(target).await;
         self.add_exec(target, config, false)
     }
 
@@ -157,7 +158,8 @@ impl Engine {
     /// # Errors
     /// 404, also if the container has ended since the exec was created; 409 if the exec has been started before, or if the container is
     /// paused.
-    pub fn exec_check(&self, id: &str) -> Result<ExecInfo> {
+    pub async fn exec_check(&self, id: &str) -> Result<ExecInfo> {
+        self.await_read(&self.execs.get(id)?.container).await;
         let info = self.execs.get(id)?;
         if info.running || info.exit_code.is_some() {
             return Err(conflict(format!("exec command {id} has already run")));
@@ -181,7 +183,7 @@ impl Engine {
     }
 
     async fn run_exec(&self, id: &str, orphans: Orphans) -> Result<AttachStream> {
-        let info = self.exec_check(id)?;
+        let info = self.exec_check(id).await?;
         let container = self.find(&info.container)?;
         let record = container.info();
         let hostname = if record.config.hostname.is_empty() { &container.id[..12] } else { &record.config.hostname };

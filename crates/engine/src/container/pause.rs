@@ -1,12 +1,18 @@
 //! Pausing and resuming containers with the cgroup freezer. A paused container still counts as running.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
 
 use super::Container;
 use crate::Engine;
 use crate::error::{Result, conflict, internal};
+
+/// Max time for which an exec waits for the end of a pause that no user has asked for. That for a copy usually takes less than a second.
+const READ_LIMIT: Duration = Duration::from_secs(10);
+/// Interval at which it checks.
+const READ_POLL: Duration = Duration::from_millis(20);
 
 impl Engine {
     /// Pauses all processes of a container.
@@ -26,6 +32,15 @@ impl Engine {
     #[boxed]
     pub async fn pause_to_read(&self, target: &str) -> Result<()> {
         self.pause_with(target, true).await
+    }
+
+    /// Waits while the engine reads the files of a container. Users cannot know when a backup or a standby does that.
+    pub(crate) async fn await_read(&self, target: &str) {
+        let Ok(container) = self.find(target) else { return };
+        let end = tokio::time::Instant::now() + READ_LIMIT;
+        while container.read(|info| info.paused) && container.record().paused_to_read && tokio::time::Instant::now() < end {
+            tokio::time::sleep(READ_POLL).await;
+        }
     }
 
     async fn pause_with(&self, target: &str, to_read: bool) -> Result<()> {
