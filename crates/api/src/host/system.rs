@@ -13,7 +13,7 @@ use skep_types::{Ipv4Net, Ipv6Net, logdriver};
 
 use crate::ApiState;
 use crate::body::JsonBody;
-use crate::error::Handled;
+use crate::error::{ApiError, Handled};
 use crate::own::disk;
 use crate::schema::AUTH;
 use crate::swarm::membership::cluster_json;
@@ -215,6 +215,10 @@ pub(crate) async fn auth(State(app): State<ApiState>, headers: HeaderMap, body: 
     let mut body = body.fields(&AUTH)?;
     let (server, username): (String, String) = (body.get("serveraddress")?, body.get("username")?);
     let (password, token): (String, String) = (body.get("password")?, body.get("identitytoken")?);
+    // Other registries than Docker Hub may need no user.
+    if server.is_empty() && username.is_empty() && token.is_empty() {
+        return Err(ApiError::invalid("no user name specified"));
+    }
     let client = super::auth::user_agent(&headers);
     let auth = RegistryAuth { username, password, identity_token: token, client, ..RegistryAuth::default() };
     let token = app.images.login(&server, auth).await?;
