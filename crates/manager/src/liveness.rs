@@ -50,7 +50,7 @@ const PAUSED: Duration = Duration::from_millis(1000);
 /// Min time between two transfers by a leader that hears no node. If no manager hears one, the second turn marks the nodes as down.
 const TRANSFER_INTERVAL: Duration = Duration::from_secs(30);
 /// Time for another manager to take over.
-const TRANSFER: Duration = Duration::from_secs(1);
+pub(crate) const TRANSFER: Duration = Duration::from_secs(1);
 /// Max nodes in one transaction, which has room for 1.5 MiB. A node usually takes less than 3 KiB.
 const MAX_CHANGES: usize = 400;
 

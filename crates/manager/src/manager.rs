@@ -522,7 +522,7 @@ impl Manager {
     /// instead of an election.
     #[boxed]
     pub async fn hand_over(&self) {
-        self.shared.raft.hand_over(Duration::from_secs(1)).await;
+        self.shared.raft.hand_over(crate::liveness::TRANSFER).await;
     }
 
     /// Stops the manager after transferring leadership.

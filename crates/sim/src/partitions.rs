@@ -145,10 +145,10 @@ async fn partition(world: &Arc<World>, rng: &mut Rng) -> Result<(), String> {
     expect("reported hosts after the fault", troubled(world)?, BTreeSet::new())
 }
 
-/// Lets no host connect to the leader, which still reaches all of them.
-async fn close_leader(world: &World) -> Result<(), String> {
+/// Lets no host connect to one that still reaches all of them. `choose` gets the leader, and returns that host.
+async fn close(world: &World, choose: impl Fn(usize) -> usize) -> Result<(), String> {
     let leader = || world.hosts.iter().position(|host| host.manager().is_some_and(|manager| manager.is_leading()));
-    let closed = leader().ok_or("there is no leader")?;
+    let closed = choose(leader().ok_or("there is no leader")?);
     let of_others = || Ok::<_, String>(BTreeSet::from_iter(tasks(world)?.into_iter().filter(|task| task.1 != closed)));
     let before = of_others()?;
     world.net.close(closed);
@@ -206,7 +206,9 @@ async fn scenario(world: &Arc<World>, size: Size, mut rng: Rng) -> Result<(), St
     for _ in 0..3 {
         partition(world, &mut rng).await?;
     }
-    close_leader(world).await?;
+    close(world, |leader| leader).await?;
+    close(world, |leader| (leader + 1) % MANAGERS).await?;
+    close(world, |_| HOSTS - 1).await?;
     world.net.drop_data(0, HOSTS - 1);
     expect("stage while a path is closed", encrypt(world, "always").await?, TunnelStage::Prepared)?;
     world.net.repair();
