@@ -30,7 +30,7 @@ use skep_engine_api::{BuildKit, Builds, Images};
 use skep_own_api::access::{KeyBody, KeyView};
 use skep_types::clock;
 use skep_types::control::{Code, ControlRequest, ControlResponse};
-use skep_types::stack_key::{KeyRequest, StackKey};
+use skep_types::stack_key::{KeyRequest, StackKey, main_of};
 
 use self::backend::KeyBackend;
 use self::networks::NoNetworks;
@@ -141,6 +141,9 @@ fn read(body: KeyBody) -> Result<StackKey, String> {
     let is_plain = |c: u8| c.is_ascii_alphanumeric() || matches!(c, b'-' | b'_');
     if !(1..=50).contains(&stack.len()) || !stack.bytes().all(is_plain) {
         return Err("a stack has a name of at most 50 letters, digits, hyphens and underscores".to_owned());
+    }
+    if let Some(main) = main_of(&stack) {
+        return Err(format!("it has the name of a preview, which the keys of {main} deploy: use --previews {main}"));
     }
     if ports.contains(&0) {
         return Err("invalid port 0: must be between 1 and 65535".to_owned());

@@ -134,6 +134,11 @@ impl Client {
         self.endpoint.to_string()
     }
 
+    /// True if a new connection may need a new login.
+    pub(crate) fn logs_in(&self) -> bool {
+        matches!(*self.endpoint, DaemonAddress::Ssh(_))
+    }
+
     /// Sends a request with an optional JSON body and returns the JSON response, or null if the response is empty.
     ///
     /// # Errors

@@ -41,7 +41,7 @@ pub struct ServiceBuild {
     pub context: String,
     /// Options for the command `build`, without the context.
     pub options: Vec<String>,
-    /// Values of `--cache-to`. They are no options, because not each build of the service may write them.
+    /// Values of `--cache-to`. They are separate from `options`, because previews must not write them.
     pub cache_to: Vec<String>,
     /// Text of the Dockerfile, if the Compose file contains it.
     pub dockerfile: Option<String>,

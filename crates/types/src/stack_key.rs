@@ -45,6 +45,12 @@ fn is_preview(name: &str) -> bool {
         .is_some_and(|number| !number.is_empty() && number.bytes().all(|digit| digit.is_ascii_digit()))
 }
 
+/// Returns the stack whose keys have a stack with this name as a preview.
+#[must_use]
+pub fn main_of(stack: &str) -> Option<&str> {
+    stack.match_indices('-').find_map(|(at, _)| (at > 0 && is_preview(&stack[at + 1..])).then(|| &stack[..at]))
+}
+
 impl StackKey {
     /// Returns `None` for the stack of another owner.
     #[must_use]
@@ -95,6 +101,12 @@ mod tests {
         }
         key.is_for_previews = true;
         assert_eq!([key.own("shop"), key.own("shop-pr-1")], [None, Some(OwnStack::Preview("pr-1"))]);
+    }
+
+    #[test]
+    fn only_numbered_previews_have_a_main_stack() {
+        assert_eq!(["shop-pr-1", "a-b-pr-1-pr-2"].map(main_of), [Some("shop"), Some("a-b-pr-1")]);
+        assert_eq!(["shop", "pr-1", "-pr-1", "shop-pr-", "shop-pr-1a"].map(main_of), [None; 5]);
     }
 
     #[test]

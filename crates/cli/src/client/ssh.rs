@@ -183,7 +183,8 @@ impl SshAddress {
         if let Some(shared) = &self.shared {
             return format!("{}{WITH_PATH} skep {connect}", if shared.sudo { "sudo -n " } else { "" });
         }
-        format!("sh -c 'if command -v skep >/dev/null; then exec skep {connect}; else exec docker {connect}; fi'")
+        let each = format!("for p in skep docker; do command -v $p >/dev/null && exec $p {connect}; done");
+        format!("sh -c '{each}; echo Skep is not installed on this host: see skep host add --help >&2; exit 127'")
     }
 
     /// Starts `ssh` and uses its standard input and output as the connection to the daemon.
@@ -276,6 +277,15 @@ mod tests {
                 Err(e) => assert!(shell != "sh" && e.kind() == std::io::ErrorKind::NotFound, "{shell}: {e}"),
             }
         }
+    }
+
+    #[test]
+    fn remote_command_names_a_missing_program() {
+        let dir = tempfile::tempdir().unwrap();
+        std::os::unix::fs::symlink("/bin/sh", dir.path().join("sh")).unwrap();
+        let command = SshAddress::parse("host").unwrap().remote_command();
+        let run = std::process::Command::new("/bin/sh").args(["-c", &command]).env("PATH", dir.path()).output().unwrap();
+        assert!(String::from_utf8_lossy(&run.stderr).starts_with("Skep is not installed"), "{run:?}");
     }
 
     #[test]

@@ -30,7 +30,7 @@ pub(super) fn connection_faults(report: &NetworkState, peer: Option<&str>) -> Ve
     faults.map(|finding| finding.text.clone()).collect()
 }
 
-/// Runs the network doctor on a node, or on the manager that answers this client. Nodes that are down are no fault of that one.
+/// Runs the network doctor on a node, or on the manager that answers this client. Nodes that are down do not count against it.
 pub(super) async fn doctor(app: &App, node: Option<&str>) -> Result<NetworkState, String> {
     let remote = node.map(|id| app.at_node(id));
     let client = remote.as_ref().unwrap_or(app).unversioned();

@@ -190,7 +190,7 @@ impl ProbeFacts {
                 // This may be a second computer of the same operator.
                 let context = "`skep context create NAME --docker host=ssh://USER@MANAGER` and `skep context use NAME`";
                 problems.push(format!(
-                    "it belongs to another swarm than a new one: to use that swarm, run {context}. --leave-other ends it"
+                    "it already belongs to another swarm: to use that swarm, run {context}. --leave-other ends it"
                 ));
             } else if !swarm.leave_other {
                 let text =

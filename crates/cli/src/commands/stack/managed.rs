@@ -21,6 +21,8 @@ use crate::platform;
 const POLL: Duration = Duration::from_millis(200);
 /// Time for which a request is repeated. An election or the restart of a daemon takes a few seconds.
 const OUTAGE: Duration = Duration::from_secs(60);
+/// Time after a lost SSH connection until the next login.
+const FIRST_LOGIN: Duration = Duration::from_secs(4);
 /// Time without an event after which the services that are starting are named.
 const SILENCE: Duration = Duration::from_secs(30);
 /// Exit code after Ctrl-C.
@@ -54,6 +56,20 @@ pub(crate) enum DeployAnswer {
     Unsupported,
 }
 
+/// Returns the time until a failed request is repeated, if it is. `waited` is the time since its first attempt.
+fn pause(error: &ClientError, logs_in: bool, waited: Duration) -> Option<Duration> {
+    let pause = match error {
+        ClientError::Refused { status, reason, .. } if *status == 503 || reason.is_some_and(Reason::is_election) => POLL,
+        // A refused login looks like a lost connection, and fail2ban locks out an address after five of them.
+        ClientError::Connection { .. } | ClientError::Unreachable { .. } if logs_in => {
+            (waited * 3).max(FIRST_LOGIN).min(OUTAGE.saturating_sub(waited))
+        }
+        ClientError::Connection { .. } | ClientError::Unreachable { .. } => POLL,
+        ClientError::Refused { .. } | ClientError::Unexpected { .. } => return None,
+    };
+    (waited < OUTAGE).then_some(pause)
+}
+
 impl<'a> ManagedDeploy<'a> {
     pub(crate) async fn of(app: &'a App, stack: &'a str) -> Result<Self, Failure> {
         Ok(Self { app, client: app.client().await?, stack })
@@ -65,15 +81,11 @@ impl<'a> ManagedDeploy<'a> {
         let begin = Instant::now();
         loop {
             let result = self.client.call(method, &path, body).await;
-            let is_passing = match &result {
-                Err(ClientError::Refused { status, reason, .. }) => *status == 503 || reason.is_some_and(Reason::is_election),
-                Err(ClientError::Connection { .. } | ClientError::Unreachable { .. }) => true,
-                Ok(_) | Err(ClientError::Unexpected { .. }) => false,
-            };
-            if !is_passing || begin.elapsed() > OUTAGE {
+            let waited = begin.elapsed();
+            let Some(pause) = result.as_ref().err().and_then(|error| pause(error, self.client.logs_in(), waited)) else {
                 return result;
-            }
-            tokio::time::sleep(POLL).await;
+            };
+            tokio::time::sleep(pause).await;
         }
     }
 
@@ -255,4 +267,20 @@ pub(crate) async fn show_log(app: &App, service: &str, source: &str) {
     warn(&format!("Last lines of {service}, if it wrote any:"));
     // The failure of the service is more important than that of its log.
     let _ = run(app, &["service", "logs", "--no-task-ids", "--tail", LOG_LINES, source]).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refused_login_is_tried_less_than_five_times_in_an_outage() {
+        let lost = ClientError::Connection { operation: String::new(), socket: String::new(), cause: String::new() };
+        let attempts = |logs_in| {
+            let times = std::iter::successors(Some(Duration::ZERO), |waited| Some(*waited + pause(&lost, logs_in, *waited)?));
+            times.collect::<Vec<_>>()
+        };
+        assert_eq!(attempts(true), [0, 4, 16, 60].map(Duration::from_secs));
+        assert_eq!(attempts(false).len(), 301);
+    }
 }
