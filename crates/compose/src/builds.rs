@@ -5,6 +5,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use skep_types::build_cache::CacheSpec;
+
 use crate::dependencies::{self, Dependency};
 use crate::load::Project;
 use crate::node::{Value, YamlNode};
@@ -143,16 +145,16 @@ pub(crate) fn is_address(place: &str) -> bool {
 
 /// A deploy does not depend on a cache.
 fn ignoring_errors(cache: &str) -> String {
-    let start = if cache.contains('=') { "" } else { "type=registry,ref=" };
-    format!("ignore-error=true,{start}{cache}")
+    let Some(mut spec) = CacheSpec::parse(cache) else { return cache.to_owned() };
+    spec.attributes.entry("ignore-error".to_owned()).or_insert_with(|| "true".to_owned());
+    spec.to_string()
 }
 
 impl BuildReader<'_> {
     /// Returns the caches in registries and images. As the specification says, those of other types are left out.
     fn caches(&self, key: &str) -> impl Iterator<Item = String> {
-        let is_known = |cache: &String| {
-            !cache.contains('=') || cache.split(',').any(|part| matches!(part.trim(), "type=registry" | "type=inline"))
-        };
+        let is_known =
+            |cache: &String| CacheSpec::parse(cache).is_some_and(|cache| matches!(cache.kind.as_str(), "registry" | "inline"));
         self.build.get(key).map(YamlNode::items).unwrap_or_default().iter().filter_map(YamlNode::scalar).filter(is_known)
     }
 

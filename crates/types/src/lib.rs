@@ -12,6 +12,7 @@ pub mod answers;
 pub mod attach;
 pub mod backoff;
 pub mod backup;
+pub mod build_cache;
 pub mod certificate;
 pub mod clock;
 pub mod container;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use skep_types::build_cache::CacheSpec;
 use skep_types::reference::Reference;
 
 use crate::order::BuildFailure;
@@ -57,15 +58,9 @@ pub struct CacheOptions {
 
 type Attributes = BTreeMap<String, String>;
 
-/// Splits `type=registry,ref=NAME`. A name alone stands for a registry.
-fn split(text: &str) -> Result<(String, Attributes), BuildFailure> {
-    if !text.contains('=') {
-        return Ok(("registry".to_owned(), [("ref".to_owned(), text.trim().to_owned())].into()));
-    }
-    let invalid = || BuildFailure::invalid(format!("invalid cache {text:?}: use NAME, or type=registry,ref=NAME"));
-    let pair = |part: &str| part.split_once('=').map(|(key, value)| (key.trim().to_lowercase(), value.trim().to_owned()));
-    let mut attributes: Attributes = text.split(',').map(pair).collect::<Option<_>>().ok_or_else(invalid)?;
-    Ok((attributes.remove("type").ok_or_else(invalid)?, attributes))
+fn read_spec(text: &str) -> Result<CacheSpec, BuildFailure> {
+    CacheSpec::parse(text)
+        .ok_or_else(|| BuildFailure::invalid(format!("invalid cache {text:?}: use NAME, or type=registry,ref=NAME")))
 }
 
 /// Takes the place out of the attributes. Returns `None` for an unknown kind.
@@ -94,13 +89,13 @@ impl CacheOptions {
     pub fn parse(from: &[String], to: &[String]) -> Result<Self, BuildFailure> {
         let mut options = Self::default();
         for text in from.iter().filter(|text| !text.is_empty()) {
-            match split(text) {
-                Ok((kind, attributes)) => options.import(&kind, attributes),
+            match read_spec(text) {
+                Ok(CacheSpec { kind, attributes }) => options.import(&kind, attributes),
                 Err(failure) => options.warnings.push(format!("CacheImport: {failure}")),
             }
         }
         for text in to.iter().filter(|text| !text.is_empty()) {
-            split(text).and_then(|(kind, attributes)| options.export(&kind, attributes))?;
+            read_spec(text).and_then(|CacheSpec { kind, attributes }| options.export(&kind, attributes))?;
         }
         Ok(options)
     }

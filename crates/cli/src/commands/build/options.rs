@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use skep_dockerfile::{BuildRequest, NamedContext, Platform, is_git};
+use skep_types::build_cache::CacheSpec;
 
 use crate::app::Failure;
 use crate::grammar::Matches;
@@ -91,8 +92,8 @@ pub(super) fn check(matches: &Matches) -> Result<(), Failure> {
         }
     }
     // The daemon cannot reach the directories of this client.
-    if let Some(cache) = matches.list("cache-to").iter().find(|cache| cache.split(',').any(|part| part.trim() == "type=local"))
-    {
+    let is_local = |cache: &str| CacheSpec::parse(cache).is_some_and(|cache| cache.kind == "local");
+    if let Some(cache) = matches.list("cache-to").iter().find(|cache| is_local(cache)) {
         return Err(unsupported(&format!("--cache-to {cache}")));
     }
     for name in ["provenance", "sbom"] {
@@ -142,11 +143,7 @@ pub(super) type QueryParameters = Vec<(&'static str, String)>;
 pub(super) fn cache_names(parameters: &QueryParameters) -> Vec<String> {
     let lists = parameters.iter().filter(|(name, _)| matches!(*name, "cachefrom" | "cacheto"));
     let caches = lists.flat_map(|(_, list)| serde_json::from_str::<Vec<String>>(list).unwrap_or_default());
-    let name = |cache: String| match cache.contains('=') {
-        true => cache.split(',').find_map(|part| part.trim().strip_prefix("ref=")).map(str::to_owned),
-        false => Some(cache),
-    };
-    caches.filter_map(name).collect()
+    caches.filter_map(|cache| CacheSpec::parse(&cache)?.attributes.remove("ref")).collect()
 }
 
 /// The options of a build.
