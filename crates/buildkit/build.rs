@@ -23,8 +23,10 @@ fn main() {
         .method(method("session", "Session", "BytesMessage", "BytesMessage").client_streaming().server_streaming().build())
         .method(method("list_workers", "ListWorkers", "Empty", "ListWorkersResponse").build())
         .method(method("info", "Info", "Empty", "InfoResponse").build())
-        .method(method("listen_build_history", "ListenBuildHistory", "Empty", "Empty").server_streaming().build())
-        .method(method("update_build_history", "UpdateBuildHistory", "Empty", "Empty").build())
+        .method(
+            method("listen_build_history", "ListenBuildHistory", "HistoryRequest", "HistoryEvent").server_streaming().build(),
+        )
+        .method(method("update_build_history", "UpdateBuildHistory", "UpdateHistoryRequest", "Empty").build())
         .build();
     let bridge = Service::builder()
         .name("LLBBridge")
@@ -37,5 +39,11 @@ fn main() {
         .method(method("stat_file", "StatFile", "StatFileRequest", "StatFileResponse").build())
         .method(method("return_result", "Return", "ReturnRequest", "Empty").build())
         .build();
-    Builder::new().build_client(false).build_transport(false).compile(&[control, bridge]);
+    let content = Service::builder()
+        .name("Content")
+        .package("containerd.services.content.v1")
+        .method(method("info", "Info", "BlobRequest", "BlobInfoResponse").build())
+        .method(method("read", "Read", "BlobRequest", "BlobChunk").server_streaming().build())
+        .build();
+    Builder::new().build_client(false).build_transport(false).compile(&[control, bridge, content]);
 }

@@ -267,20 +267,40 @@ fn available(package: &str) -> bool {
 /// Unpacks the clients of a newer Debian release into `directory/RELEASE`. They are not installed: their dependencies would
 /// replace packages of this machine, and the programs run without them.
 pub(crate) fn unpack_docker(directory: &Path, release: &str) -> Result<(), String> {
-    let root = directory.join(release);
+    let what = format!("docker, buildx and compose of Debian {release}");
+    unpack_release(&directory.join(release), release, &CLIENT_PACKAGES, &what)
+}
+
+/// Unpacks QEMU, and a busybox for the other architecture, into `root`. QEMU is not installed, because it would register for all programs of
+/// this machine.
+pub(crate) fn unpack_emulator(root: &Path) -> Result<(), String> {
+    let other = if Architecture::HOST == Architecture::Amd64 { Architecture::Arm64 } else { Architecture::Amd64 };
+    // In this release, `qemu-user-static` has only links to the programs of `qemu-user`.
+    let packages = ["qemu-user", "qemu-user-static", &format!("busybox-static:{}", other.debian())];
+    unpack_release(root, "trixie", &packages, &format!("QEMU and a busybox for {}", other.debian()))?;
+    // The emulators of all other processors take 400 MB.
+    let needed = format!("qemu-{}", other.kernel());
+    for file in std::fs::read_dir(root.join("usr/bin")).into_iter().flatten().flatten() {
+        if file.file_name().to_str().is_some_and(|name| name != "busybox" && !name.starts_with(&needed)) {
+            std::fs::remove_file(file.path()).map_err(|e| format!("remove {}: {e}", file.path().display()))?;
+        }
+    }
+    Ok(())
+}
+
+/// Unpacks packages of a Debian release into `root`, unless it exists. A package may name its architecture after a colon.
+fn unpack_release(root: &Path, release: &str, packages: &[&str], what: &str) -> Result<(), String> {
     if root.exists() {
         return Ok(());
     }
     if program("apt-get").is_none() || !Path::new(KEYRING).exists() {
-        println!(
-            "no apt-get with Debian's keys here: tests with docker, buildx and compose of Debian {release} will be skipped"
-        );
+        println!("no apt-get with Debian's keys here: tests with {what} will be skipped");
         return Ok(());
     }
-    println!("missing: docker, buildx and compose of Debian {release}");
-    let fail = |e: std::io::Error| format!("unpack clients into {}: {e}", root.display());
+    println!("missing: {what}");
+    let fail = |e: std::io::Error| format!("unpack {what} into {}: {e}", root.display());
     // The folder gets its name when it is complete.
-    let work = directory.join(format!("{release}.new"));
+    let work = root.with_extension("new");
     if work.exists() {
         std::fs::remove_dir_all(&work).map_err(fail)?;
     }
@@ -289,12 +309,15 @@ pub(crate) fn unpack_docker(directory: &Path, release: &str) -> Result<(), Strin
     std::fs::write(work.join("sources.list"), source).map_err(fail)?;
     // These options keep apt away from the machine's own lists.
     let at = |name: &str, path: &str| format!("-o{name}={}", work.join(path).display());
-    let options = [at("Dir::Etc::SourceList", "sources.list"), at("Dir::State::Lists", "lists"), at("Dir::Cache", "cache")];
+    let mut options =
+        vec![at("Dir::Etc::SourceList", "sources.list"), at("Dir::State::Lists", "lists"), at("Dir::Cache", "cache")];
+    let foreign = packages.iter().filter_map(|package| package.split_once(':'));
+    options.extend(foreign.map(|(_, architecture)| format!("-oAPT::Architectures::={architecture}")));
     let mut common: Vec<&str> = options.iter().map(String::as_str).collect();
     common.extend(["-oDir::Etc::SourceParts=/dev/null", "-oAcquire::Languages=none", "-oAPT::Sandbox::User=root"]);
     apt_in(&work, &[&common[..], &["update", "-qq"]].concat())?;
-    apt_in(&work, &[&common[..], &["download", "-qq"], &CLIENT_PACKAGES].concat())?;
-    unpack(&work, &work, &root)
+    apt_in(&work, &[&common[..], &["download", "-qq"], packages].concat())?;
+    unpack(&work, &work, root)
 }
 
 /// Unpacks an SSH server into `root`.

@@ -20,11 +20,12 @@ use crate::client::BuildClient;
 use crate::collect::PruneRule;
 use crate::contexts::{Contexts, time};
 use crate::export::configuration;
-use crate::images::resolve;
+use crate::images::{resolve, unavailable};
 use crate::limits;
 use crate::order::{BuildFailure, BuildResultUse, Built, Order};
 use crate::outputs::{Exporter, PlatformResult};
 use crate::outside::OutsideCaches;
+use crate::provenance::{Provenance, attestation};
 use crate::remote;
 use crate::report::{Reporter, StepReport, warn};
 use crate::run::{Runner, StepFiles};
@@ -82,6 +83,7 @@ pub(crate) struct BuildPlan {
     /// Time of an image without layers.
     pub(crate) made: PlanTime,
     pub(crate) caches: OutsideCaches,
+    pub(crate) provenance: Provenance,
 }
 
 impl BuildPlan {
@@ -229,11 +231,14 @@ impl Builder {
     ) -> Result<PlannedBuild, BuildFailure> {
         self.check_order(&order)?;
         let contexts = Contexts::of(&order, Arc::clone(&client));
-        let Order { dockerfile_context, dockerfile, mut request, pull, limits, mut caches, .. } = order;
+        let Order { dockerfile_context, dockerfile, mut request, pull, limits, mut caches, provenance, .. } = order;
+        let started = now();
         let settings = limits::settings(&limits)?;
         let (text, ignored) = self.load(&contexts, (&dockerfile_context, &dockerfile), &reporter).await?;
         request.ignored = ignored.clone();
+        let path = if dockerfile.is_empty() { DOCKERFILE.to_owned() } else { dockerfile };
         let dockerfile = parse(&text)?;
+        let provenance = Provenance::new(provenance, (path, text), started);
         if let Some(source) = dockerfile.epoch(&request)? {
             let time = self.epoch(source, &contexts, &reporter).await?;
             request.args.insert(EPOCH.to_owned(), Some(time.map(|seconds| seconds.to_string()).unwrap_or_default()));
@@ -256,7 +261,20 @@ impl Builder {
             now(),
             request.is_classic && matches!(request.fresh, Fresh::All) && !graph.history.is_empty(),
         );
-        let plan = Arc::new(BuildPlan { id, graph, images, builds, contexts, ignored, settings, pull, first, made, caches });
+        let plan = Arc::new(BuildPlan {
+            id,
+            graph,
+            images,
+            builds,
+            contexts,
+            ignored,
+            settings,
+            pull,
+            first,
+            made,
+            caches,
+            provenance,
+        });
         let mut plans = self.plans();
         plans.retain(|_, plan| plan.strong_count() > 0);
         plans.insert(plan.id.clone(), Arc::downgrade(&plan));
@@ -331,7 +349,10 @@ impl Builder {
             }
             let found = needed.into_iter().map(|needed| async move {
                 let image = resolve(&self.shared, client, reporter, &needed.base, pull).await;
-                image.map(|image| (needed.base, image)).map_err(|e| e.at(Some(needed.lines)))
+                match image {
+                    Ok(image) => Ok((needed.base, image)),
+                    Err(failure) => Err(unavailable(failure, &needed, request.is_classic)),
+                }
             });
             for (base, image) in try_join_all(found).await? {
                 known.insert(base.clone(), image.base.clone());
@@ -354,8 +375,13 @@ impl Builder {
     ) -> Result<Built, BuildFailure> {
         let shared = &self.shared;
         let work = async {
-            let results = try_join_all(planned.iter().map(|planned| self.result(&planned.0, &client, &reporter))).await?;
-            Exporter { shared, client: &client, reporter: &reporter, results }.run(outputs).await
+            let mut results = try_join_all(planned.iter().map(|planned| self.result(&planned.0, &client, &reporter))).await?;
+            let names = outputs.iter().flat_map(BuildResultUse::names).collect();
+            let invocation = planned.first().map_or("", PlannedBuild::id);
+            for result in &mut results {
+                result.image.attestation = attestation(result.plan, &names, invocation, now());
+            }
+            Exporter { shared, client: &client, reporter: &reporter, results, bundler: OnceLock::new() }.run(outputs).await
         };
         let built = tokio::select! {
             built = work => built,
@@ -379,7 +405,10 @@ impl Builder {
         }
         let mut config = plan.configuration(&all);
         plan.caches.add_inline(&mut config, &files.layers);
-        Ok(PlatformResult { plan, image: ImageParts { config: config.to_string().into_bytes(), layers: files.layers } })
+        Ok(PlatformResult {
+            plan,
+            image: ImageParts { config: config.to_string().into_bytes(), layers: files.layers, attestation: None },
+        })
     }
 
     /// Rejects a volume on a file, with which no container could start. The directories of this trial are discarded.

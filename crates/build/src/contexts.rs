@@ -57,8 +57,13 @@ impl Contexts {
         Self { keep_git, sources: order.sources.clone(), ..Self::new(client, order.remote.clone()) }
     }
 
-    fn is_remote(&self, context: &str) -> bool {
+    pub(crate) fn is_remote(&self, context: &str) -> bool {
         (context.is_empty() && !self.remote.is_empty()) || self.sources.contains_key(context)
+    }
+
+    /// Returns the address of a remote main context, with its commit or digest, once it has been fetched.
+    pub(crate) fn remote_digest(&self) -> Option<(String, String)> {
+        Some((self.remote.clone(), lock(&self.fetched).get("")?.get()?.digest.clone()?))
     }
 
     /// Returns the time of a remote main context in seconds since 1970: that of the commit or of the last change.

@@ -106,12 +106,14 @@ impl CopySources {
         let Some(address) = GitAddress::parse(url)? else {
             if !checksum.is_empty() {
                 digests.push(checksum.as_bytes().to_vec());
+                runner.plan.provenance.record(url, checksum);
                 return Ok(One::File { url: url.to_owned(), checksum: checksum.to_owned(), unpack });
             }
             let report = StepReport::internal(runner.reporter, &runner.shared.numbers, url).await;
             let found = download(runner.shared, runner.client, &report, url).await;
             let found = report.end(false, found).await?;
             digests.push(found.digest.as_bytes().to_vec());
+            runner.plan.provenance.record(url, &found.digest);
             return Ok(of_download(found, unpack));
         };
         let repository = Repository::open(address, runner.shared, runner.client).await?;
@@ -120,6 +122,7 @@ impl CopySources {
             return Err(BuildFailure::new(format!("expected checksum to match {checksum}, got {commit}")));
         }
         digests.push(commit.as_bytes().to_vec());
+        runner.plan.provenance.record(url, &commit);
         Ok(One::Repository { repository, commit, keep_git })
     }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use skep_dockerfile::{BaseImage, BaseReference, BuildRequest, Dockerfile, Fault};
+use skep_dockerfile::{BaseImage, BaseReference, BuildRequest, Dockerfile, Fault, NamedContext};
 
 use crate::builder::Builder;
 use crate::client::BuildClient;
@@ -12,6 +12,16 @@ use crate::contexts::Contexts;
 use crate::images::describe;
 use crate::order::{BuildFailure, Order};
 use crate::report::Reporter;
+
+/// Prefix of the images that stand for other targets. No name of an image has this form.
+const UNBUILT: &str = "target://";
+
+/// Returns the context for the result of another target of bake. For queries, clients do not plan that target, so it counts as an image that is
+/// not available.
+#[must_use]
+pub fn unbuilt_target(name: &str) -> NamedContext {
+    NamedContext::Image(format!("{UNBUILT}{name}"))
+}
 
 impl Builder {
     /// Returns the Dockerfile of an order, and the order's request with the patterns of `.dockerignore`.
@@ -46,8 +56,8 @@ impl Builder {
         let (mut known, mut asked) = (BTreeMap::new(), BTreeSet::new());
         loop {
             let needed = if all { dockerfile.checked_bases(request, &known)? } else { dockerfile.bases(request, &known)? };
-            let new: Vec<BaseReference> =
-                needed.into_iter().map(|needed| needed.base).filter(|base| asked.insert(base.clone())).collect();
+            let images = needed.into_iter().map(|needed| needed.base).filter(|base| !base.reference.starts_with(UNBUILT));
+            let new: Vec<BaseReference> = images.filter(|base| asked.insert(base.clone())).collect();
             if new.is_empty() {
                 return Ok(known);
             }

@@ -40,11 +40,13 @@ pub(crate) struct Checkout {
     pub(crate) time: Option<i64>,
     /// The only file is a Dockerfile, regardless of its name on the server.
     pub(crate) is_dockerfile: bool,
+    /// ID of the commit, or digest of the download.
+    pub(crate) digest: Option<String>,
 }
 
 impl Checkout {
     pub(crate) fn new(scratch: Scratch, time: Option<i64>) -> Self {
-        Self { scratch, time, is_dockerfile: false }
+        Self { scratch, time, is_dockerfile: false, digest: None }
     }
 }
 
@@ -244,7 +246,7 @@ impl Repository {
         let excluded = if keep_git { Vec::new() } else { vec!["**/.git".to_owned()] };
         let selection = FileSelection { excluded, ..exact(&self.address.directory) };
         select(shared, &scratch, clone, selection).await?;
-        Ok(Checkout::new(scratch, time))
+        Ok(Checkout { digest: Some(commit.to_owned()), ..Checkout::new(scratch, time) })
     }
 }
 

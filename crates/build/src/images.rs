@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use skep_dockerfile::{BaseImage, BaseReference, Platform};
+use skep_dockerfile::{BaseImage, BaseReference, NeededImage, Platform};
 use skep_types::reference::{InvalidReference, Reference};
 
 use crate::client::BuildClient;
@@ -39,6 +39,19 @@ pub(crate) async fn describe(
     };
     let found = found.await;
     report.end(false, found).await.ok()
+}
+
+/// Adds the instruction to the failure to get an image. A misspelled stage in `--from` counts as an image, and Docker's two builders have
+/// their own texts for that.
+pub(crate) fn unavailable(mut failure: BuildFailure, needed: &NeededImage, is_classic: bool) -> BuildFailure {
+    let name = &needed.base.reference;
+    if needed.is_source && is_classic {
+        failure.message = format!("invalid from flag value {name}: {}", failure.message);
+    } else if needed.is_source {
+        let shown = shown(&needed.base, &Reference::parse(name).map(Reference::with_default_tag));
+        failure.message = format!("{name}: failed to resolve source metadata for {shown}: {}", failure.message);
+    }
+    failure.at(Some(needed.lines))
 }
 
 /// Applies the client's source policies to an image.

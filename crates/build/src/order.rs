@@ -8,6 +8,7 @@ use skep_types::control::{Code, ControlError};
 
 use crate::gather::PieceOrigin;
 use crate::outside::CacheOptions;
+use crate::provenance::ProvenanceOptions;
 
 /// A build to plan.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -28,6 +29,8 @@ pub struct Order {
     pub limits: Vec<(String, String)>,
     /// Caches outside of this host.
     pub caches: CacheOptions,
+    /// Adds an attestation to the image.
+    pub provenance: Option<ProvenanceOptions>,
 }
 
 /// Use of a build's result.
@@ -47,6 +50,17 @@ pub enum BuildResultUse {
     },
     /// Send the files to the client.
     Files(crate::FileSink),
+}
+
+impl BuildResultUse {
+    /// Returns the names of the image. Files have none.
+    #[must_use]
+    pub fn names(&self) -> &[String] {
+        match self {
+            Self::Image { names, .. } | Self::Archive { names } => names,
+            Self::Files(_) => &[],
+        }
+    }
 }
 
 /// How an image gets into the registries of its names.

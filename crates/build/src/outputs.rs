@@ -1,16 +1,16 @@
 //! The outputs of a build: images on this host, in registries or in archives, and files.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use skep_host_api::reach::FileSelection;
-use skep_image::{ImageBundle, ImageParts};
+use skep_image::{Bundler, ImageBundle, ImageParts};
 use skep_types::host::RegistryAuth;
 use skep_types::reference::Reference;
 
 use crate::builder::BuildPlan;
 use crate::client::{BuildClient, FileSink};
 use crate::order::{BuildFailure, BuildResultUse, Built, Push};
-use crate::report::{Reporter, StepReport};
+use crate::report::{Reporter, StepReport, warn};
 use crate::shared::BuilderState;
 use crate::workshop::{CopyJob, ReadTree, WriteTarget, blocking};
 
@@ -26,6 +26,8 @@ pub(crate) struct Exporter<'a> {
     pub(crate) client: &'a Arc<dyn BuildClient>,
     pub(crate) reporter: &'a Reporter,
     pub(crate) results: Vec<PlatformResult<'a>>,
+    /// Most builds need none.
+    pub(crate) bundler: OnceLock<Arc<Bundler>>,
 }
 
 /// Returns the client's credentials for the registry of an image.
@@ -55,13 +57,17 @@ impl Exporter<'_> {
                 has_image |= is_image;
             }
         }
-        Ok(Built { cache: self.write_caches().await?, ..built })
+        Ok(Built { cache: self.write_caches(&built).await?, ..built })
+    }
+
+    pub(crate) fn bundler(&self) -> Arc<Bundler> {
+        Arc::clone(self.bundler.get_or_init(|| Arc::new(Bundler::new(&self.shared.workshop.store))))
     }
 
     async fn bundle(&self) -> Result<Arc<ImageBundle>, BuildFailure> {
-        let store = Arc::clone(&self.shared.workshop.store);
+        let bundler = self.bundler();
         let parts = Vec::from_iter(self.results.iter().map(|result| result.image.clone()));
-        blocking(move || store.bundle(&parts)).await.map(Arc::new)
+        blocking(move || bundler.images(&parts)).await.map(Arc::new)
     }
 
     pub(crate) async fn push(
@@ -79,7 +85,9 @@ impl Exporter<'_> {
         let workshop = &self.shared.workshop;
         let pushed = if push == Push::No { &[] } else { &names[..] };
         let mut built = Built::default();
-        if let ([only], Push::No | Push::Tags) = (&self.results[..], push) {
+        if let ([only], Push::No | Push::Tags) = (&self.results[..], push)
+            && only.image.attestation.is_none()
+        {
             // Its layers are not compressed until a push needs that.
             built.image = workshop.assemble(only.image.clone(), names.clone()).await?;
             for name in pushed {
@@ -115,6 +123,10 @@ impl Exporter<'_> {
 
     /// The files of several platforms get a directory for each, such as `linux_amd64`.
     async fn files(&self, sink: FileSink, position: usize) -> Result<(), BuildFailure> {
+        let provenance = self.results.first().and_then(|result| result.plan.provenance.options.as_ref());
+        if provenance.is_some_and(|options| !options.is_inline_only) {
+            warn(self.reporter, "Provenance: outputs of files get no attestation: use type=oci".to_owned()).await;
+        }
         let scratch = self.shared.scratches.make()?;
         let out = scratch.sub("files")?;
         for (number, PlatformResult { plan, image }) in self.results.iter().enumerate() {

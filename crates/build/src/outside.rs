@@ -15,7 +15,7 @@ use tokio::sync::OnceCell;
 pub use self::options::CacheOptions;
 use self::options::{CacheExport, CachePlace};
 use crate::client::BuildClient;
-use crate::order::BuildFailure;
+use crate::order::{BuildFailure, Built};
 use crate::outputs::{Exporter, credentials};
 use crate::report::{StepReport, warn};
 use crate::run::Runner;
@@ -123,13 +123,13 @@ impl Runner<'_> {
 
 impl Exporter<'_> {
     /// Writes the caches. Returns the descriptor of one in a directory, which the client adds to its list.
-    pub(crate) async fn write_caches(&self) -> Result<Option<String>, BuildFailure> {
+    pub(crate) async fn write_caches(&self, built: &Built) -> Result<Option<String>, BuildFailure> {
         let exports = self.results.first().map(|result| &result.plan.caches.options.exports[..]).unwrap_or_default();
         let mut descriptor = None;
         for export in exports.iter().filter(|export| export.place != CachePlace::Inline) {
             let name = format!("exporting cache to {}", export.place);
             let report = StepReport::internal(self.reporter, &self.shared.numbers, &name).await;
-            let mut written = self.write_cache(export, &report).await;
+            let mut written = self.write_cache(export, built, &report).await;
             if let (Err(failure), true) = (&written, export.ignores_errors) {
                 warn(self.reporter, format!("CacheExport: {} was not written: {failure}", export.place)).await;
                 written = Ok(None);
@@ -139,14 +139,25 @@ impl Exporter<'_> {
         Ok(descriptor)
     }
 
-    async fn write_cache(&self, export: &CacheExport, report: &StepReport) -> Result<Option<String>, BuildFailure> {
+    async fn write_cache(
+        &self,
+        export: &CacheExport,
+        built: &Built,
+        report: &StepReport,
+    ) -> Result<Option<String>, BuildFailure> {
         let selected = self
             .results
             .iter()
             .map(|result| result.plan.caches.steps((!export.has_all_stages).then_some(&result.image.layers)));
         let steps: StepLayers = selected.flatten().collect();
-        let store = Arc::clone(&self.shared.workshop.store);
-        let bundle = blocking(move || store.bundle_steps(&steps)).await?;
+        let bundler = self.bundler();
+        let id = built.image.clone();
+        let bundle = blocking(move || {
+            // If this host has not stored the image, its layers are compressed now.
+            let _ = bundler.reuse(&id);
+            bundler.steps(&steps)
+        })
+        .await?;
         match &export.place {
             CachePlace::Registry(name) => self.push(&bundle, name, false, report).await.map(|()| None),
             CachePlace::Directory { path, .. } => {

@@ -109,7 +109,7 @@ pub(crate) async fn context(
     if !url.starts_with("http://") && !url.starts_with("https://") {
         return Err(BuildFailure::invalid(format!("the build context {url} is neither a Git repository nor an HTTP address")));
     }
-    let Download { scratch: download, name, time, .. } = download(shared, client, report, url).await?;
+    let Download { scratch: download, name, time, digest } = download(shared, client, report, url).await?;
     let from = download.path().join("files");
     // A file that is not an archive is the Dockerfile.
     tokio::fs::rename(from.join(&name), from.join("Dockerfile"))
@@ -123,7 +123,7 @@ pub(crate) async fn context(
     shared.workshop.copy(job, WriteTarget::Directory(files.clone()), mounts).await?;
     let names: Vec<_> =
         std::fs::read_dir(files).into_iter().flatten().flatten().map(|entry| entry.file_name()).take(2).collect();
-    Ok(Checkout { is_dockerfile: names == ["Dockerfile"], ..Checkout::new(scratch, time) })
+    Ok(Checkout { is_dockerfile: names == ["Dockerfile"], digest: Some(digest), ..Checkout::new(scratch, time) })
 }
 
 /// Returns the time of the file below a directory that was changed last, in seconds since 1970.

@@ -126,11 +126,17 @@ impl<'a> Runner<'a> {
         step: &BuildStep,
         base: &skep_dockerfile::BaseReference,
     ) -> Result<StepFiles, BuildFailure> {
-        let files = match self.plan.images.get(base) {
-            Some(image) => StepFiles::of_image(image),
+        let resolved;
+        let image = match self.plan.images.get(base) {
+            Some(image) => image,
             // Only its files are used, so planning did not need it.
-            None => StepFiles::of_image(&resolve(self.shared, self.client, self.reporter, base, self.plan.pull).await?),
+            None => {
+                resolved = resolve(self.shared, self.client, self.reporter, base, self.plan.pull).await?;
+                &resolved
+            }
         };
+        self.plan.provenance.record_image(&base.reference, image);
+        let files = StepFiles::of_image(image);
         let mut key = KeyBuilder::new(b"image");
         key.layers(&files.layers);
         self.start(at, step, &key).await.end(true, Ok(files)).await
@@ -220,10 +226,6 @@ impl<'a> Runner<'a> {
             };
             if let Err(e) = self.shared.workshop.remember(&hex, &step.name, &layer).await {
                 tracing::warn!(step = %step.name, error = %e, "the result of a build step is not in the cache");
-            }
-            if is_cached {
-                // Counts the use. Otherwise the age of an imported step would let the next cleanup remove it.
-                self.shared.workshop.cached(&hex).await;
             }
             self.plan.caches.record(&hex, &layer);
             Ok(below.with(layer))

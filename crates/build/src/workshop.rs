@@ -10,6 +10,7 @@ use skep_engine_api::{BuildEngine, CacheKind, CacheRecord, EventPublisher, StepE
 use skep_host_api::reach::{CopyWork, FileSelection, ReachOutcome, ReachRequest, ReachWork, Root};
 use skep_image::{CachedResult, ImageBundle, ImageError, ImageLayer, ImageParts, ImageStore, RemoteFile};
 use skep_types::host::{Progress, RegistryAuth};
+use skep_types::reference::Reference;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::order::BuildFailure;
@@ -26,6 +27,8 @@ pub(crate) struct LocalImage {
     pub(crate) config: Vec<u8>,
     /// Layers, bottom first.
     pub(crate) layers: Vec<ImageLayer>,
+    /// Digest under which its registry has it, or else that of its manifest.
+    pub(crate) digest: String,
 }
 
 /// Files that a build reads.
@@ -180,7 +183,12 @@ impl Workshop {
         };
         let (store, id) = (Arc::clone(&self.store), info.id.clone());
         let (layers, config) = blocking(move || Ok((store.layers_of(&id)?, store.config_of(&id)?))).await?;
-        Ok(Some(LocalImage { base: base_image(base, info.id, &config)?, config, layers }))
+        let digest = Reference::parse(&base.reference).ok().and_then(|name| {
+            let prefix = format!("{}@", name.familiar_name());
+            name.digest.or_else(|| info.repo_digests.iter().find_map(|known| known.strip_prefix(&prefix).map(str::to_owned)))
+        });
+        let digest = digest.unwrap_or(info.manifest.digest);
+        Ok(Some(LocalImage { base: base_image(base, info.id, &config)?, config, layers, digest }))
     }
 
     /// Pulls an image, and returns its ID. The channel receives the progress; errors are returned by this function only.
@@ -263,12 +271,16 @@ impl Workshop {
     /// Creates an image with the given names, and returns its ID.
     pub(crate) async fn assemble(&self, image: ImageParts, names: Vec<String>) -> Result<String, BuildFailure> {
         let (store, tags) = (Arc::clone(&self.store), names.clone());
-        let id = blocking(move || store.assemble(&image.config, &image.layers, &tags)).await?;
+        let id = blocking(move || {
+            let id = store.assemble(&image.config, &image.layers, &tags)?;
+            store.forget_attestations(&id).map(|()| id)
+        })
+        .await?;
         self.announce(&id, &names);
         Ok(id)
     }
 
-    /// Stores images for several platforms under the same names.
+    /// Stores the images of an index under the same names.
     pub(crate) async fn keep_bundle(&self, bundle: Arc<ImageBundle>, names: Vec<String>) -> Result<(), BuildFailure> {
         let id = bundle.id().to_owned();
         let names = blocking(move || bundle.keep(&names).map(|()| names)).await?;

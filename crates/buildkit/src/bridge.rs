@@ -23,15 +23,18 @@ use crate::rpc::l_l_b_bridge_server::LLBBridge;
 use crate::sources::{self, GraphFiles};
 use crate::{Frontend, ServerState, graph};
 
-/// Optional parts of the API that clients need. Without `return`, buildx never ends its part of a build. Without
-/// `proto.refarray`, it returns an empty result. `returnmap` is for several platforms. The next two are needed by targets that use each other's results, the others
-/// by clients that read single files.
+/// Optional parts of the API that clients need.
 const CAPABILITIES: &[&str] = &[
+    // Otherwise buildx never ends its part of a build.
     "return",
+    // Otherwise buildx returns an empty result.
     "proto.refarray",
+    // For several platforms.
     "returnmap",
+    // For targets that use each other's results.
     "reference.output",
     "gateway.evaluate",
+    // For clients that read single files.
     "solve.base",
     "readfile",
     "readdir",
@@ -41,6 +44,7 @@ const CAPABILITIES: &[&str] = &[
 const GRAPH_CAPABILITIES: &[&str] = &[
     "constraints",
     "exec.meta.linux.resources",
+    "exporter.image.attestations",
     "exporter.multiple",
     "file.base",
     "gc.freespacefilter",

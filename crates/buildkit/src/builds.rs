@@ -5,15 +5,16 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
+use futures_util::{StreamExt, TryStreamExt};
 use skep_build::{Gathered, PlannedBuild, Reporter};
 use skep_dockerfile::Platform;
-use skep_engine_api::BuildProgress;
 use skep_types::sync::lock;
 use tokio::sync::{mpsc, watch};
 use tonic::Status;
 
 use crate::client::SessionClient;
 use crate::failure::DockerfileText;
+use crate::history::Recorder;
 use crate::message::{CacheOptions, ReturnRequest};
 use crate::policy::Policies;
 use crate::status::{Updates, updates};
@@ -43,6 +44,11 @@ impl RunningBuilds {
         let build = Arc::new(SharedBuild::new());
         all.insert(id.to_owned(), Arc::downgrade(&build));
         Ok(build)
+    }
+
+    /// True if a build exists, and no call has requested its progress.
+    pub(crate) fn is_unread(&self, id: &str) -> bool {
+        lock(&self.0).get(id).and_then(Weak::upgrade).is_some_and(|build| lock(&build.updates).is_some())
     }
 }
 
@@ -82,7 +88,8 @@ pub(crate) struct SharedBuild {
     /// Files that the client reads, by ID.
     files: Mutex<Vec<(String, Arc<Gathered>)>>,
     reporter: Mutex<Option<Reporter>>,
-    events: Mutex<Option<mpsc::Receiver<BuildProgress>>>,
+    updates: Mutex<Option<Updates>>,
+    recorder: Mutex<Option<Recorder>>,
     /// The Dockerfile, once it has been read.
     pub(crate) dockerfile: DockerfileText,
 }
@@ -90,13 +97,19 @@ pub(crate) struct SharedBuild {
 impl SharedBuild {
     fn new() -> Self {
         let (reporter, events) = mpsc::channel(EVENTS);
+        let dockerfile = DockerfileText::default();
+        let recorder = Recorder::default();
+        let log = recorder.clone();
+        let updates =
+            updates(events, dockerfile.clone()).inspect_ok(move |update| log.send_modify(|record| record.add(update)));
         Self {
             state: watch::Sender::new(BuildState::default()),
             plans: Mutex::default(),
             files: Mutex::default(),
             reporter: Mutex::new(Some(reporter)),
-            events: Mutex::new(Some(events)),
-            dockerfile: DockerfileText::default(),
+            updates: Mutex::new(Some(Box::pin(updates))),
+            recorder: Mutex::new(Some(recorder)),
+            dockerfile,
         }
     }
 
@@ -175,16 +188,19 @@ impl SharedBuild {
 
     /// Returns the progress. Only one call can receive it.
     pub(crate) fn updates(&self) -> Result<Updates, Status> {
-        let events = lock(&self.events).take().ok_or_else(|| Status::already_exists("another call receives the progress"))?;
-        Ok(updates(events, self.dockerfile.clone()))
+        lock(&self.updates).take().ok_or_else(|| Status::already_exists("another call receives the progress"))
+    }
+
+    /// Returns the record with the progress. Only one call can add it to the history.
+    pub(crate) fn recorder(&self) -> Option<Recorder> {
+        lock(&self.recorder).take()
     }
 
     /// Discards the progress if no call requests it, so that the build does not wait for a reader. Never returns.
     pub(crate) async fn discard_unread(&self) -> std::convert::Infallible {
         tokio::time::sleep(MEETING).await;
-        let unread = lock(&self.events).take();
-        if let Some(mut events) = unread {
-            while events.recv().await.is_some() {}
+        if let Ok(mut unread) = self.updates() {
+            while unread.next().await.is_some() {}
         }
         std::future::pending().await
     }
@@ -217,8 +233,6 @@ impl Drop for EndOnDrop {
 
 #[cfg(test)]
 mod tests {
-    use tokio_stream::StreamExt;
-
     use super::*;
 
     #[tokio::test]

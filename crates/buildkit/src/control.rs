@@ -15,8 +15,8 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::builds::{EndOnDrop, OpenedBuild, SharedBuild, SolvedPlan};
 use crate::failure::{returned, status, unsupported};
 use crate::message::{
-    BytesMessage, DiskUsageRequest, DiskUsageResponse, Empty, InfoResponse, ListWorkersResponse, PruneRequest, SolveRequest,
-    SolveResponse, StatusRequest, StatusResponse, UsageRecord,
+    BytesMessage, DiskUsageRequest, DiskUsageResponse, Empty, HistoryEvent, HistoryRequest, InfoResponse, ListWorkersResponse,
+    PruneRequest, SolveRequest, SolveResponse, StatusRequest, StatusResponse, UpdateHistoryRequest, UsageRecord,
 };
 use crate::outputs::{self, Outputs};
 use crate::policy::Policies;
@@ -35,7 +35,7 @@ impl Control for ControlService {
     type PruneStream = MessageStream<UsageRecord>;
     type StatusStream = MessageStream<StatusResponse>;
     type SessionStream = ReceiverStream<Result<BytesMessage, Status>>;
-    type ListenBuildHistoryStream = MessageStream<Empty>;
+    type ListenBuildHistoryStream = MessageStream<HistoryEvent>;
 
     async fn info(&self, _: Request<Empty>) -> Result<Response<InfoResponse>, Status> {
         Ok(Response::new(InfoResponse { version: self.0.worker().version }))
@@ -50,15 +50,27 @@ impl Control for ControlService {
         let build = self.0.builds.get(&request.build)?;
         // Always end the other calls of the build: the client waits for all of them.
         let _end = EndOnDrop(Arc::clone(&build));
-        let response = tokio::select! {
-            response = self.build(&build, request) => response?,
+        let recorder = if request.internal { None } else { build.recorder() };
+        let record = recorder.map(|recorder| self.0.history.start(recorder, &request));
+        let result = tokio::select! {
+            result = self.build(&build, request) => result,
             never = build.discard_unread() => match never {},
         };
-        Ok(Response::new(SolveResponse { response }))
+        if let Some(record) = record {
+            record.end(&result);
+        }
+        Ok(Response::new(SolveResponse { response: result? }))
     }
 
     async fn status(&self, request: Request<StatusRequest>) -> Result<Response<Self::StatusStream>, Status> {
-        let build = self.0.builds.get(&request.into_inner().build)?;
+        let id = request.into_inner().build;
+        // The first call is that of the build's client, which gets all output. Later ones are `history logs`.
+        if let Some(replay) = self.0.history.replay(&id)
+            && !self.0.builds.is_unread(&id)
+        {
+            return Ok(Response::new(replay));
+        }
+        let build = self.0.builds.get(&id)?;
         // An ID without a build must not keep the stream open.
         if build.opened().await.is_err() && !build.is_ended() {
             return Err(Status::not_found("no such build"));
@@ -102,13 +114,20 @@ impl Control for ControlService {
         Ok(Response::new(Box::pin(tokio_stream::iter(pruned))))
     }
 
-    async fn listen_build_history(&self, _: Request<Empty>) -> Result<Response<Self::ListenBuildHistoryStream>, Status> {
-        // Skep keeps no history. An empty list is a valid answer.
-        Ok(Response::new(Box::pin(tokio_stream::empty::<Result<Empty, Status>>())))
+    async fn listen_build_history(
+        &self,
+        request: Request<HistoryRequest>,
+    ) -> Result<Response<Self::ListenBuildHistoryStream>, Status> {
+        let events = self.0.history.list(request.get_ref()).into_iter().map(Ok::<_, Status>);
+        let mut response = Response::new(Box::pin(tokio_stream::iter(events)) as Self::ListenBuildHistoryStream);
+        // buildx needs it for the duration of running builds.
+        let time = now().rfc3339().parse().map_err(|e| Status::internal(format!("send the time: {e}")))?;
+        response.metadata_mut().insert("buildkit-current-timestamp", time);
+        Ok(response)
     }
 
-    async fn update_build_history(&self, _: Request<Empty>) -> Result<Response<Empty>, Status> {
-        Err(Status::not_found("no such build: Skep keeps no history of builds"))
+    async fn update_build_history(&self, request: Request<UpdateHistoryRequest>) -> Result<Response<Empty>, Status> {
+        self.0.history.update(request.get_ref()).map(|()| Response::new(Empty {}))
     }
 }
 
@@ -155,11 +174,7 @@ impl ControlService {
             };
             self.0.plan(build, &frontend).await?
         };
-        let names = outputs.iter().filter_map(|output| match output {
-            BuildResultUse::Image { names, .. } | BuildResultUse::Archive { names } => Some(names.join(",")),
-            BuildResultUse::Files(_) => None,
-        });
-        let names = names.collect::<Vec<_>>().join(",");
+        let names = outputs.iter().flat_map(BuildResultUse::names).cloned().collect::<Vec<_>>().join(",");
         let (SolvedPlan { planned, client }, reporter) = (plan, build.reporter()?);
         warn(&reporter, warnings).await;
         let built =

@@ -25,6 +25,7 @@ mod control;
 mod failure;
 mod files;
 mod graph;
+mod history;
 mod http;
 mod message;
 mod options;
@@ -46,13 +47,14 @@ mod usage;
 mod rpc {
     include!(concat!(env!("OUT_DIR"), "/moby.buildkit.v1.Control.rs"));
     include!(concat!(env!("OUT_DIR"), "/moby.buildkit.v1.frontend.LLBBridge.rs"));
+    include!(concat!(env!("OUT_DIR"), "/containerd.services.content.v1.Content.rs"));
 }
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use skep_build::{BuildClient, BuildService, Builder, Reporter};
+use skep_build::{BuildClient, BuildService, Builder, Reporter, emulated_platforms};
 use skep_dockerfile::Platform;
 use tokio::sync::Semaphore;
 use tonic::Status;
@@ -63,9 +65,11 @@ use crate::builds::{OpenedBuild, RunningBuilds, SharedBuild, SolvedPlan};
 use crate::client::SessionClient;
 use crate::control::ControlService;
 use crate::failure::{DockerfileText, status, unsupported};
+use crate::history::{History, LogService};
 use crate::message::{BridgeSolveRequest, BuilderVersion, Definition, SourcePolicy, WorkerRecord};
 use crate::options::{SolveOptions, is_own_frontend};
 use crate::policy::Policies;
+use crate::rpc::content_server::ContentServer;
 use crate::rpc::control_server::ControlServer;
 use crate::rpc::l_l_b_bridge_server::LLBBridgeServer;
 use crate::session::ClientSessions;
@@ -108,12 +112,14 @@ impl BuildKitServer {
             builder: classic.builder(),
             facts,
             builds: RunningBuilds::default(),
+            history: History::default(),
             sessions: Arc::new(ClientSessions::new()),
             connections: Semaphore::new(MAX_CONNECTIONS),
         });
         let control = ControlServer::new(ControlService(Arc::clone(&shared)));
         let bridge = LLBBridgeServer::new(BridgeService(Arc::clone(&shared)));
-        Self { classic, shared, routes: Routes::new(control).add_service(bridge).prepare() }
+        let logs = ContentServer::new(LogService(Arc::clone(&shared)));
+        Self { classic, shared, routes: Routes::new(control).add_service(bridge).add_service(logs).prepare() }
     }
 
     /// Returns the client with a session.
@@ -136,6 +142,7 @@ struct ServerState {
     builder: Arc<Builder>,
     facts: WorkerFacts,
     builds: RunningBuilds,
+    history: History,
     sessions: Arc<ClientSessions>,
     connections: Semaphore,
 }
@@ -143,7 +150,8 @@ struct ServerState {
 impl ServerState {
     /// Returns this host as BuildKit describes a builder.
     fn worker(&self) -> WorkerRecord {
-        let platform = &self.facts.platform;
+        // Clients take the first as the default.
+        let platforms = std::iter::once(self.facts.platform.clone()).chain(emulated_platforms());
         // Without this label, buildx itself rejects several platforms, exported caches and archives of images.
         let snapshotter = ("org.mobyproject.buildkit.worker.snapshotter".to_owned(), "overlayfs".to_owned());
         let gateway = self
@@ -153,11 +161,9 @@ impl ServerState {
         WorkerRecord {
             id: "skep".to_owned(),
             labels: gateway.into_iter().chain([snapshotter]).collect(),
-            platforms: vec![message::PlatformMessage {
-                architecture: platform.architecture.clone(),
-                os: platform.os.clone(),
-                variant: platform.variant.clone(),
-            }],
+            platforms: platforms
+                .map(|Platform { architecture, os, variant }| message::PlatformMessage { architecture, os, variant })
+                .collect(),
             version: Some(BuilderVersion { package: "skep".to_owned(), version: self.facts.version.clone() }),
         }
     }

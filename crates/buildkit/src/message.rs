@@ -2,6 +2,7 @@
 
 mod client;
 mod graph;
+mod history;
 mod policy;
 
 use std::collections::BTreeMap;
@@ -14,6 +15,10 @@ pub(crate) use client::{
 pub(crate) use graph::{
     CopyAction, Definition, FileAction, FileRange, GraphOperation, Input, ReadDirRequest, ReadDirResponse, ReadFileRequest,
     ReadFileResponse, SourceOperation, StatFileRequest, StatFileResponse,
+};
+pub(crate) use history::{
+    BlobChunk, BlobDescriptor, BlobInfo, BlobInfoResponse, BlobRequest, HistoryEvent, HistoryRecord, HistoryRequest,
+    UpdateHistoryRequest,
 };
 pub(crate) use policy::{CheckPolicyRequest, CheckPolicyResponse, PolicySelector, Reason, SourceMeta, SourcePolicy};
 #[cfg(test)]
@@ -213,6 +218,9 @@ pub(crate) struct SolveRequest {
     /// Results of other builds, by name, if the frontend runs at once.
     #[prost(btree_map = "string, message", tag = "10")]
     pub(crate) frontend_inputs: BTreeMap<String, Definition>,
+    /// The client only asks a question or reads files, so the history does not list the build.
+    #[prost(bool, tag = "11")]
+    pub(crate) internal: bool,
     /// Rules about the sources of the build.
     #[prost(message, optional, tag = "12")]
     pub(crate) source_policy: Option<SourcePolicy>,

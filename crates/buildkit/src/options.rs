@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use prost::Message;
 use serde_json::Value;
-use skep_build::Order;
+use skep_build::{Order, ProvenanceOptions, unbuilt_target};
 use skep_dockerfile::{BaseImage, Fresh, NamedContext, Platform, is_git};
 use skep_types::reference::Reference;
 use tonic::Status;
@@ -36,6 +36,9 @@ const LIMITS: [(&str, &str); 9] = [
     ("cpusetcpus", "cpuset-cpus"),
     ("cpusetmems", "cpuset-mems"),
 ];
+
+/// The provenance that buildx requests if the user names none. Its times would give each build another digest, and it would need an index.
+const DEFAULT_PROVENANCE: &str = "mode=min,inline-only=true";
 
 /// Max platforms of a build. The official images have up to ten.
 const MAX_PLATFORMS: usize = 32;
@@ -86,6 +89,7 @@ impl SolveOptions {
                     let context = out.context(name, value, options, inputs)?;
                     out.order.request.contexts.insert(name.to_owned(), context);
                 }
+                Some(("attest", kind)) => out.attest(kind, value, options)?,
                 Some((prefix, name)) => out.named(prefix, name, value)?,
                 None => out.single(key, value)?,
             }
@@ -176,6 +180,22 @@ impl SolveOptions {
         Ok(())
     }
 
+    fn attest(&mut self, kind: &str, value: &str, options: &BTreeMap<String, String>) -> Result<(), Status> {
+        match kind {
+            "provenance" if value == DEFAULT_PROVENANCE => {}
+            "provenance" => {
+                self.order.provenance = ProvenanceOptions::parse(value, options).map_err(|e| rejected(e.message))?
+            }
+            _ if value.split(',').any(|part| part == "disabled=true") => {}
+            "sbom" => {
+                let advice = "leave it out, and scan the image with a tool such as syft";
+                return Err(rejected(format!("--sbom (attest:sbom) is not supported by Skep: {advice}")));
+            }
+            _ => return Err(unsupported(format_args!("the attestation {kind}"))),
+        }
+        Ok(())
+    }
+
     /// Reads an option with a name, such as `build-arg:NAME`.
     fn named(&mut self, prefix: &str, name: &str, value: &str) -> Result<(), Status> {
         let request = &mut self.order.request;
@@ -197,7 +217,7 @@ impl SolveOptions {
         Ok(())
     }
 
-    /// Reads a named context. The client has already resolved names of other targets.
+    /// Reads a named context. For builds, the client has already resolved names of other targets.
     fn context(
         &mut self,
         name: &str,
@@ -210,6 +230,11 @@ impl SolveOptions {
         }
         if let Some(image) = value.strip_prefix("docker-image://") {
             return Ok(NamedContext::Image(image.to_owned()));
+        }
+        if let Some(target) = value.strip_prefix("target:")
+            && options.get("requestid").is_some_and(|question| !question.is_empty())
+        {
+            return Ok(unbuilt_target(target));
         }
         if let Some(input) = value.strip_prefix("input:") {
             let missing = || rejected(format!("the content of the build context {name} is missing"));

@@ -125,6 +125,14 @@ mod tests {
     }
 
     #[test]
+    fn push_by_digest_needs_a_repository() {
+        let attrs = [("push", "true"), ("push-by-digest", "true"), ("name-canonical", "true"), ("name", "a.test/app")];
+        let output = BuildResultUse::Image { names: vec!["a.test/app".to_owned()], push: Push::Digest };
+        assert_eq!(of(&[exporter("moby", &attrs)]), Ok(Outputs { outputs: vec![output], warnings: Vec::new() }));
+        assert!(of(&[exporter("moby", &attrs[..3])]).unwrap_err().contains("tag is needed"));
+    }
+
+    #[test]
     fn options_without_an_effect_are_warnings() {
         let attrs =
             [("compression", "zstd"), ("oci-mediatypes", "true"), ("annotation.a", "b"), ("force-compression", "false")];

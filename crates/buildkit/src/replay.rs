@@ -28,8 +28,9 @@ use crate::codec::Protobuf;
 use crate::graph::digest;
 use crate::message::{
     BridgeSolveRequest, BridgeSolveResponse, CheckPolicyRequest, CheckPolicyResponse, Definition, Empty, ExporterMessage,
-    FileRange, GraphOperation, Input, PolicyDecision, PongResponse, ReadFileRequest, ReadFileResponse, Reason, ReturnRequest,
-    SolveRequest, SolveResponse, SourceOperation, StatFileRequest, StatFileResponse,
+    FileRange, GraphOperation, HistoryEvent, HistoryRequest, Input, PolicyDecision, PongResponse, ReadFileRequest,
+    ReadFileResponse, Reason, ReturnRequest, SolveRequest, SolveResponse, SourceOperation, StatFileRequest, StatFileResponse,
+    UpdateHistoryRequest,
 };
 use crate::session::{ClientSession, ClientSessions};
 use crate::{BuildKitServer, WorkerFacts};
@@ -175,8 +176,8 @@ async fn policy_files_are_looked_up_in_remote_contexts() {
         assert!(["statfile", "readfile", "file.base", "gc.freespacefilter", "exporter.multiple"].into_iter().all(known));
         // Without these, buildx sends no graph at all.
         assert!(["constraints", "platform", "meta.description", "source.http", "source.git"].into_iter().all(known));
-        // buildx itself rejects what these would allow.
-        assert!(!known("exporter.image.attestations"));
+        // Without this, buildx itself rejects `--provenance`.
+        assert!(known("exporter.image.attestations"));
         let definition = Some(download(&format!("{}/Dockerfile", client.web)));
         let request = BridgeSolveRequest { definition, ..BridgeSolveRequest::default() };
         let solved: BridgeSolveResponse = client.call(PLAN, request).await.unwrap();
@@ -274,8 +275,20 @@ async fn the_client_decides_about_each_source() {
 }
 
 #[tokio::test]
-async fn the_history_has_no_builds_to_remove() {
+async fn the_history_has_each_build_until_it_is_removed() {
+    const LIST: &str = "/moby.buildkit.v1.Control/ListenBuildHistory";
+    const UPDATE: &str = "/moby.buildkit.v1.Control/UpdateBuildHistory";
     let client = Client::new().await;
-    let removed = client.call::<Empty>("/moby.buildkit.v1.Control/UpdateBuildHistory", Empty {}).await;
-    assert_eq!(removed.unwrap_err().code(), Code::NotFound);
+    for (build, internal) in [("question", true), ("b", false)] {
+        let request =
+            SolveRequest { build: build.to_owned(), internal, frontend: "other".to_owned(), ..SolveRequest::default() };
+        client.call::<SolveResponse>(SOLVE, request).await.unwrap_err();
+    }
+    let oldest: HistoryEvent = client.call(LIST, HistoryRequest::default()).await.unwrap();
+    let record = oldest.record.unwrap();
+    assert_eq!((oldest.kind, record.build.as_str()), (1, "b"));
+    assert!(record.error.unwrap().message.contains("the build frontend"));
+    let removal = UpdateHistoryRequest { build: record.build, pinned: false, delete: true };
+    client.call::<Empty>(UPDATE, removal.clone()).await.unwrap();
+    assert_eq!(client.call::<Empty>(UPDATE, removal).await.unwrap_err().code(), Code::NotFound);
 }

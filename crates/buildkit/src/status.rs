@@ -49,7 +49,7 @@ pub(crate) fn updates(events: mpsc::Receiver<BuildProgress>, dockerfile: Dockerf
     }))
 }
 
-fn now() -> Timestamp {
+pub(crate) fn now() -> Timestamp {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Timestamp { seconds: since.as_secs().cast_signed(), nanos: since.subsec_nanos().cast_signed() }
 }

@@ -41,6 +41,8 @@ pub struct NeededImage {
     pub base: BaseReference,
     /// First and last line of the instruction that names the image.
     pub lines: (u32, u32),
+    /// `--from` names it, so the name may be that of a misspelled stage.
+    pub is_source: bool,
 }
 
 /// Parses a Dockerfile.

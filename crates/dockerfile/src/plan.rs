@@ -248,6 +248,8 @@ impl Planner<'_> {
             return Ok(state);
         }
         let image = self.image(origin, platform)?;
+        let is_guess = image.is_none();
+        let image = image.unwrap_or_default();
         let top = self.provide(Some(here), origin, platform)?;
         let mut config = image.config;
         config.on_build.clear();
@@ -265,26 +267,26 @@ impl Planner<'_> {
             args: Vec::new(),
             platform: if own { image.platform } else { platform.clone() },
             has_directory: false,
-            is_guess: matches!(origin, StageOrigin::Image(base) if !self.known.contains_key(base)),
+            is_guess,
         })
     }
 
-    /// Returns the configuration of a base image.
-    fn image(&self, origin: &StageOrigin, platform: &Platform) -> Result<BaseImage, Fault> {
+    /// Returns the configuration of a base image, or `None` if a query has to do without it.
+    fn image(&self, origin: &StageOrigin, platform: &Platform) -> Result<Option<BaseImage>, Fault> {
         let base = match origin {
             StageOrigin::Image(base) => base.clone(),
             StageOrigin::Context(name) => match self.request.contexts.get(name) {
                 Some(NamedContext::Image(name)) if name != "scratch" => {
                     BaseReference { reference: name.clone(), platform: platform.clone() }
                 }
-                Some(NamedContext::Build { image, .. }) => return Ok((**image).clone()),
-                _ => return Ok(BaseImage::default()),
+                Some(NamedContext::Build { image, .. }) => return Ok(Some((**image).clone())),
+                _ => return Ok(Some(BaseImage::default())),
             },
-            StageOrigin::Scratch | StageOrigin::Stage(_) => return Ok(BaseImage::default()),
+            StageOrigin::Scratch | StageOrigin::Stage(_) => return Ok(Some(BaseImage::default())),
         };
         match self.known.get(&base) {
-            Some(image) => Ok(image.clone()),
-            None if self.purpose != Purpose::Build => Ok(BaseImage::default()),
+            Some(image) => Ok(Some(image.clone())),
+            None if self.purpose != Purpose::Build => Ok(None),
             None => Err(Fault::new(format!("the configuration of image {} is missing", base.reference))),
         }
     }

@@ -234,7 +234,7 @@ impl Stages {
         };
         let image = known.get(&base);
         if image.is_none() && base.reference != "scratch" && self.missing.iter().all(|needed| needed.base != base) {
-            self.missing.push(NeededImage { base, lines });
+            self.missing.push(NeededImage { base, lines, is_source: false });
         }
         image
     }
@@ -261,7 +261,9 @@ impl Stages {
             for name in names.into_iter().filter(|name| !name.is_empty()) {
                 let origin = self.origin(file, request, at, (verb, name)).map_err(|fault| fault.at(instruction.lines))?;
                 let platform = self.platform.clone();
+                let earlier = self.missing.len();
                 self.need(&origin, &platform, request, known, instruction.lines);
+                self.missing[earlier..].iter_mut().for_each(|needed| needed.is_source = true);
                 out.push(origin);
             }
         }
@@ -281,7 +283,9 @@ impl Stages {
             return Err(Fault::new(format!("variable expansion is not supported for --from, {advice}")));
         }
         let named = |stage: &Stage| stage.name.eq_ignore_ascii_case(name);
+        let classic = |why: &str| Err(Fault::new(format!("invalid from flag value {name}: {why}")));
         let stage = match name.parse::<usize>() {
+            Ok(number) if request.is_classic && number > at => return classic("index out of bounds"),
             Ok(number) if number < file.stages.len() => Some(number),
             Ok(number) => return Err(Fault::new(format!("invalid stage index {number}"))),
             // The last stage with this name before the current one, as in `FROM`.
@@ -290,6 +294,7 @@ impl Stages {
         let own = || label(&file.stages, at);
         match stage {
             Some(stage) if stage < at => Ok(stage_or_context(file, request, stage)),
+            Some(stage) if stage == at && request.is_classic => classic("refers to current build stage"),
             Some(stage) if stage == at => Err(Fault::new(format!("circular dependency detected on stage: {}", own()))),
             Some(_) => {
                 let rule = format!("it needs to be defined before current stage {:?}", own());

@@ -56,7 +56,7 @@ pub struct CachedResult {
     pub size: u64,
     /// Time at which the result was stored.
     pub created: Time,
-    /// Time at which it was last used; that of the creation if it never was.
+    /// Time at which it was last used or stored.
     pub last_used: Time,
     /// Number of times that it was used.
     pub uses: u64,
@@ -190,7 +190,8 @@ impl ImageStore {
             diff_id: layer.diff_id.clone(),
             size: layer.size,
             created: layer.created,
-            last_used: layer.created,
+            // An imported layer may be so old that the next cleanup would remove it.
+            last_used: clock::now(),
             uses: 0,
             boot: if is_fresh { self.boot.clone() } else { String::new() },
         };

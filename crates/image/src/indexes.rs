@@ -6,11 +6,13 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use skep_types::clock;
+use skep_types::reference::Reference;
 
 use crate::archive::descriptor;
 use crate::config::{Descriptor, Index, OCI_INDEX};
 use crate::error::Result;
-use crate::index::StoredImage;
+use crate::index::{StoredImage, full_tag};
 use crate::store::ImageStore;
 
 /// The index of an image.
@@ -43,6 +45,23 @@ impl ImageStore {
             let is_whole = listed.collect::<BTreeSet<_>>() == own && stored.blobs().all(|digest| self.blobs.has(digest));
             let media_type = if index.media_type.is_empty() { OCI_INDEX } else { &index.media_type };
             is_whole.then(|| (descriptor(media_type, stored.digest.clone(), bytes.len() as u64), stored))
+        })
+    }
+
+    /// Stores the images of the index `top` in one change, each with all names. The names select the first image.
+    pub(crate) fn keep_images(&self, images: &[(String, StoredImage)], top: &str, names: &[Reference]) -> Result<()> {
+        let [(first, _), others @ ..] = images else { return Ok(()) };
+        self.change(|index| {
+            // The index needs these manifests, also for images that the store has with others.
+            index.images.extend(images.iter().cloned());
+            for name in names.iter().filter(|name| name.tag.is_some()) {
+                index.tag(name, first, None);
+                if !others.is_empty() {
+                    index.variants.insert(full_tag(name), others.iter().map(|(id, _)| (id.clone(), top.to_owned())).collect());
+                }
+                index.tagged_at.extend(images.iter().map(|(id, _)| (id.clone(), clock::now())));
+            }
+            Ok(())
         })
     }
 

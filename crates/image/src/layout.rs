@@ -13,7 +13,7 @@ use crate::collect::Lease;
 use crate::config::{Descriptor, Document, ImageConfig, ImageManifest, Index, OCI_INDEX, OCI_MANIFEST};
 use crate::digest::digest_of;
 use crate::error::{ImageError, Result};
-use crate::index::{StoredImage, familiar_full};
+use crate::index::{LayerDigests, StoredImage, familiar_full};
 use crate::indexes::StoredIndex;
 use crate::layers::LayerStore;
 use crate::platform::choose;
@@ -69,58 +69,70 @@ impl ImageStore {
     /// Adds the images of an entry that are for the platforms. Returns their name, or the ID of an image without one.
     pub(crate) fn load_entry(&self, entry: &Descriptor, platforms: &[Platform], lease: &Lease) -> Result<Option<String>> {
         let name = name_of(entry);
+        let (manifests, stored) = match self.parse_blob(&entry.digest, "manifest", lease)? {
+            Document::Manifest(manifest) => (vec![(entry.digest.clone(), manifest)], None),
+            Document::Index(index) => {
+                let stored = StoredIndex { digest: entry.digest.clone(), attached: self.attached_blobs(&index, lease)? };
+                (self.index_manifests(index, lease)?, Some(stored))
+            }
+        };
         let mut ids = Vec::new();
-        for (digest, manifest) in self.entry_manifests(entry, lease)? {
+        let mut images = Vec::new();
+        for (digest, manifest) in manifests {
             let config: ImageConfig = self.parse_blob(&manifest.config.digest, "configuration", lease)?;
             if !is_selected(platforms, &config.platform()) {
                 continue;
             }
-            if config.rootfs.diff_ids.len() != manifest.layers.len() {
-                return Err(ImageError::invalid("archive", "configuration and manifest name different layers"));
-            }
-            let index = self.stored_index();
-            // An index needs its own manifest, also for an image that the store has with another one.
-            let replaces = digest != entry.digest
-                && index.images.get(&manifest.config.digest).is_some_and(|known| known.manifest != digest);
-            for (layer, diff_id) in manifest.layers.iter().zip(&config.rootfs.diff_ids) {
-                lease.hold(&layer.digest);
-                self.layers.add(&self.blobs, &layer.digest, Some(diff_id), lease)?;
-                if replaces && !index.has_layer(&layer.digest, diff_id) {
-                    LayerStore::check(&self.blobs, &layer.digest, diff_id)?;
-                }
-            }
+            let layers = self.load_layers(&manifest, &config, lease)?;
             let media_type = if manifest.media_type.is_empty() { OCI_MANIFEST } else { manifest.media_type.as_str() };
-            if replaces {
-                self.adopt(&manifest, &digest, media_type, &[], Some(&entry.digest))?;
+            if stored.is_none() {
+                ids.push(self.adopt(&manifest, &digest, media_type, name.as_slice(), None)?);
+                continue;
             }
-            let names = if ids.is_empty() { name.as_slice() } else { &[] };
-            let id = self.adopt(&manifest, &digest, media_type, names, None)?;
-            if !ids.is_empty()
-                && let Some(name) = &name
-            {
-                self.name_variant(&id, name, &entry.digest)?;
-            }
-            ids.push(id);
-        }
-        if let Document::Index(index) = self.parse_blob(&entry.digest, "manifest", lease)? {
-            let mut stored = StoredIndex::new(&entry.digest);
-            for attestation in index.manifests.iter().filter(|entry| entry.is_attestation() && self.blobs.has(&entry.digest)) {
-                let manifest: ImageManifest = self.parse_blob(&attestation.digest, "attestation", lease)?;
-                if manifest.blobs().all(|blob| self.blobs.has(&blob.digest)) {
-                    stored.attached.extend(manifest.blobs().chain([attestation]).map(|blob| blob.digest.clone()));
+            // An index needs its own manifest, also for an image that the store has with another one.
+            let index = self.stored_index();
+            if index.images.get(&manifest.config.digest).is_some_and(|known| known.manifest != digest) {
+                for layer in layers.iter().filter(|layer| !index.has_layer(&layer.blob, &layer.diff_id)) {
+                    LayerStore::check(&self.blobs, &layer.blob, &layer.diff_id)?;
                 }
             }
-            self.note_index(&ids, &stored)?;
+            let image = StoredImage { manifest: digest, media_type: media_type.to_owned(), layers, index: stored.clone() };
+            ids.push(manifest.config.digest.clone());
+            images.push((manifest.config.digest, image));
+        }
+        if !images.is_empty() {
+            self.keep_images(&images, &entry.digest, name.as_slice())?;
         }
         Ok(ids.into_iter().next().map(|id| name.map_or(id, |name| name.to_string())))
     }
 
-    /// Returns the manifests of an entry, that for this host first.
-    fn entry_manifests(&self, entry: &Descriptor, lease: &Lease) -> Result<Vec<(String, ImageManifest)>> {
-        let mut index = match self.parse_blob(&entry.digest, "manifest", lease)? {
-            Document::Manifest(manifest) => return Ok(vec![(entry.digest.clone(), manifest)]),
-            Document::Index(index) => index,
+    /// Unpacks the layers of an image.
+    fn load_layers(&self, manifest: &ImageManifest, config: &ImageConfig, lease: &Lease) -> Result<Vec<LayerDigests>> {
+        if config.rootfs.diff_ids.len() != manifest.layers.len() {
+            return Err(ImageError::invalid("archive", "configuration and manifest name different layers"));
+        }
+        let load = |(layer, diff_id): (&Descriptor, &String)| {
+            lease.hold(&layer.digest);
+            self.layers.add(&self.blobs, &layer.digest, Some(diff_id), lease)?;
+            Ok(LayerDigests { blob: layer.digest.clone(), diff_id: diff_id.clone() })
         };
+        manifest.layers.iter().zip(&config.rootfs.diff_ids).map(load).collect()
+    }
+
+    /// Returns the files of the attestations that an archive contains completely.
+    fn attached_blobs(&self, index: &Index, lease: &Lease) -> Result<BTreeSet<String>> {
+        let mut attached = BTreeSet::new();
+        for attestation in index.manifests.iter().filter(|entry| entry.is_attestation() && self.blobs.has(&entry.digest)) {
+            let manifest: ImageManifest = self.parse_blob(&attestation.digest, "attestation", lease)?;
+            if manifest.blobs().all(|blob| self.blobs.has(&blob.digest)) {
+                attached.extend(manifest.blobs().chain([attestation]).map(|blob| blob.digest.clone()));
+            }
+        }
+        Ok(attached)
+    }
+
+    /// Returns the manifests of an index, that for this host first.
+    fn index_manifests(&self, mut index: Index, lease: &Lease) -> Result<Vec<(String, ImageManifest)>> {
         // An archive may contain only some of the platforms.
         index.manifests.retain(|m| !m.is_attestation() && self.blobs.has(&m.digest));
         let usual = choose(&index.manifests, None).map(|m| m.digest.clone());

@@ -18,12 +18,12 @@ use tokio::io::AsyncReadExt;
 use tokio::sync::mpsc;
 
 use crate::archive::Blocking;
-use crate::bundle::{ImageBundle, ImageParts};
+use crate::bundle::{Bundler, ImageBundle, ImageParts};
 use crate::config::{Descriptor, ImageManifest, RootFs};
 use crate::digest::digest_of;
 use crate::error::{ImageError, Result};
 use crate::keep::ImageLayer;
-use crate::registry::{MAX_DOCUMENT, RemoteImage};
+use crate::registry::{MAX_DOCUMENT, RegistryTimeout, RemoteImage};
 use crate::store::ImageStore;
 
 /// Field of a configuration with the steps.
@@ -87,18 +87,20 @@ async fn read_document(source: &dyn BlobSource, digest: &str) -> Result<Vec<u8>>
     }
 }
 
-impl ImageStore {
+impl Bundler {
     /// Creates the documents of a cache. Blocks until its layers are compressed.
     ///
     /// # Errors
     /// The disk is full.
-    pub fn bundle_steps(self: &Arc<Self>, steps: &StepLayers) -> Result<ImageBundle> {
+    pub fn steps(&self, steps: &StepLayers) -> Result<ImageBundle> {
         let mut config = json!({});
         describe_steps(&mut config, steps);
         let layers = BTreeMap::from_iter(steps.values().map(|layer| (&layer.diff_id, layer))).into_values().cloned().collect();
-        self.bundle_as(CACHE_CONFIG, &[ImageParts { config: config.to_string().into_bytes(), layers }])
+        self.bundle_as(CACHE_CONFIG, &[ImageParts { config: config.to_string().into_bytes(), layers, attestation: None }])
     }
+}
 
+impl ImageStore {
     fn outside_cache(self: &Arc<Self>, origin: Origin, config: &[u8], layers: Vec<Descriptor>) -> Result<OutsideCache> {
         let invalid = |e: serde_json::Error| ImageError::invalid("cache", e);
         let mut config: Value = serde_json::from_slice(config).map_err(invalid)?;
@@ -129,7 +131,7 @@ impl ImageStore {
         platform: &Platform,
         auth: &RegistryAuth,
     ) -> Result<OutsideCache> {
-        let (image, manifest, config) = self.remote_image(reference, platform, auth).await?;
+        let (image, manifest, config) = self.remote_image(reference, Some(platform), auth, RegistryTimeout::Normal).await?;
         self.outside_cache(Origin::Registry(image), &config, manifest.layers)
     }
 

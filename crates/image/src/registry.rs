@@ -23,7 +23,7 @@ mod tests;
 mod upload;
 
 pub(crate) use client::{LIMITED, Unreachable};
-pub(crate) use connect::Clients;
+pub(crate) use connect::{Clients, RegistryTimeout};
 pub use download::RemoteFile;
 pub(crate) use fetch::BlobTransfer;
 pub use pull::PendingPull;

@@ -13,6 +13,7 @@ mod executed;
 mod external;
 mod fence;
 mod files;
+mod foreign;
 mod helper;
 mod host_program;
 mod host_root;

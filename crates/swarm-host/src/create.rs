@@ -163,7 +163,7 @@ impl SwarmHost {
             task.container.command = config.entrypoint.iter().flatten().chain(&config.cmd).take(1).cloned().collect();
             return Ok(Vec::new());
         }
-        let image = self.images.get(&config.image).await?;
+        let image = self.images.get(request.image_id.as_ref().unwrap_or(&config.image)).await?;
         task.container.image = image.repo_tags.first().map_or(UNTAGGED, String::as_str).to_owned();
         task.placement.platforms = vec![(image.os, image.architecture)];
         task.image_pin = self.node.id().map(|node| ImagePin { id: image.id, node, named: image.tagged });

@@ -339,7 +339,7 @@ pub struct CreateContainer {
     /// Read-only bind mounts leave other mounts below their source writable, as before version 1.44 of the API.
     #[serde(default)]
     pub shallow_readonly: bool,
-    /// ID of the image, if its name may belong to another image by now. Only for tasks.
+    /// ID of the image, if its name may select another one: for tasks, and for `--platform`.
     #[serde(default)]
     pub image_id: Option<String>,
     /// ID of the container instead of a random one. Only for containers of the swarm socket.

@@ -70,6 +70,7 @@ pub(super) fn provide(workspace: &Workspace, selection: &Selection<'_>) -> Resul
     packages::unpack_ssh_server(&folder("SKEP_SSHD", "sshd")?)?;
     packages::unpack_dockerd(&folder("SKEP_DOCKERD", "dockerd")?)?;
     packages::unpack_firewalls(&folder("SKEP_FIREWALLS", "firewalls")?)?;
+    packages::unpack_emulator(&folder("SKEP_EMULATOR", "emulator")?)?;
     let docker = folder("SKEP_DOCKER", "docker")?;
     packages::unpack_docker(&docker, packages::STABLE_CLIENTS)?;
     if selection.uses_sid {

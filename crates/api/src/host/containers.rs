@@ -99,7 +99,10 @@ pub(crate) async fn create(
     }
     if let Some(platform) = query.platform.filter(|p| !p.is_empty()) {
         let image = app.images.get(&request.config.image).await?;
-        create_checks::platform(&request.config.image, &image, &platform)?;
+        if let Err(other) = create_checks::platform(&request.config.image, &image, &platform) {
+            // The name may have images for further platforms.
+            request.image_id = Some(app.images.get_for(&request.config.image, &platform).await.map_err(|_| other)?.id);
+        }
     }
     let host = app.host.info();
     let has_apparmor = host.security.iter().any(|option| option == "name=apparmor");

@@ -134,7 +134,7 @@ pub(crate) async fn get(
         "json" => inspect(&app, name, &query, version).await,
         "history" => history(&app, &find_for(&app, name, &selected_platform(&query)?).await?).await,
         "get" => save(&app, vec![name.to_owned()], &platforms(&query, "platform")?).await,
-        // Attestations belong to indexes, which the store does not keep. Docker's classic store also rejects the call.
+        // The store keeps attestations only to push and save them. Docker's classic store also rejects the call.
         "attestations" => Err(ApiError::unbuilt("reading the attestations of images")),
         _ => Err(ApiError::new(Code::NotFound, "page not found")),
     }

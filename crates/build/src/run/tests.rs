@@ -194,6 +194,7 @@ impl Testbed {
             first: 0,
             made: Default::default(),
             caches: Default::default(),
+            provenance: Default::default(),
         };
         let all = Runner::new(&self.shared, &plan, &client, &reporter).run().await?;
         let text = |layer: &ImageLayer| std::fs::read_to_string(self.store.layer_dir(layer).join("file")).unwrap_or_default();

@@ -55,3 +55,11 @@ fn an_empty_result_is_an_error() {
 fn a_command_without_words_does_nothing() {
     assert_eq!(plan("FROM a\nRUN []\n").steps.len(), 1);
 }
+
+#[test]
+fn stages_that_cannot_be_copied_from_have_dockers_texts() {
+    let error = |from: &str| error_with(&format!("FROM a AS own\nCOPY --from={from} a b\n"), &classic());
+    assert_eq!(error("0"), "invalid from flag value 0: refers to current build stage");
+    assert_eq!(error("own"), "invalid from flag value own: refers to current build stage");
+    assert_eq!(error("7"), "invalid from flag value 7: index out of bounds");
+}

@@ -13,7 +13,9 @@ use skep_e2e::testbed::Testbed;
 use skep_e2e::{Run, missing, that, wait};
 use skep_testkit::{images, program, skip};
 
+mod emulation;
 mod outside;
+mod records;
 mod remote;
 mod tutorial;
 
@@ -111,6 +113,7 @@ fn docker_build_bake_and_compose_build_images() {
         compose_builds_its_services(client);
     }
     cancelled_builds_end(&clients[0]);
+    records::history_has_the_latest_builds(&clients[0]);
     the_cache_is_listed_and_pruned(&clients[0]);
 }
 
@@ -237,6 +240,13 @@ fn errors_name_the_line(client: &Stock) {
     assert!(unknown.err.contains(">>> BOGUS x"), "{}", unknown.err);
     let missing = client.run(&here, "build -f nothing .");
     assert!(missing.code != 0 && missing.err.contains("nothing: no such file or directory"), "{}", missing.err);
+    // A stage that does not exist counts as an image.
+    context(client.bed, "errors", &[("stage", "FROM base:1\nCOPY --from=127.0.0.1:1/none a b\n")]);
+    client
+        .run(&here, "build -f stage .")
+        .fails("127.0.0.1:1/none: failed to resolve source metadata for 127.0.0.1:1/none:latest");
+    let mut classic = client.command(&here, &["build", "-f", "stage", "."]);
+    Run::of(classic.env("DOCKER_BUILDKIT", "0")).fails("invalid from flag value 127.0.0.1:1/none: ");
     // Old releases of buildx have no checks.
     if client.run(&here, "build --help").out.contains("--check") {
         let checked = client.run(&here, "build --check -f warns .");
@@ -310,6 +320,14 @@ target "tool" {
     client.run(&here, "buildx bake").ok();
     assert_eq!(client.output("bake:app", &["sh", "-c", "cat /part /app; echo $PART"]), "sharedsharedlib");
     assert_eq!(client.output("bake:tool", &["cat", "/tool", "/text"]), "sharedshared");
+    // Old releases of buildx have no checks.
+    if client.run(&here, "buildx bake --help").out.contains("--check") {
+        context(client.bed, "bake", &[("app.Dockerfile", "FROM lib\nCOPY text /$PART\n")]);
+        client.run(&here, "buildx bake --check").ok();
+        context(client.bed, "bake", &[("app.Dockerfile", "FROM lib as app\n")]);
+        let checked = client.run(&here, "buildx bake --check app");
+        assert!(checked.code != 0 && checked.out.contains("FromAsCasing"), "{checked:?}");
+    }
 }
 
 fn compose_builds_its_services(client: &Stock) {
@@ -348,10 +366,12 @@ fn cancelled_builds_end(client: &Stock) {
     }
     // The output may arrive before the shell has started the next program.
     wait("the step to go on", || that(is_running(b"sleep\x0098765\0"), "sleep does not run"));
+    records::latest_build_is(client, "running");
     let id = rustix::process::Pid::from_child(&child.0);
     rustix::process::kill_process(id, rustix::process::Signal::INT).expect("the client runs");
     wait("the step to end", || that(!is_running(b"sleep\x0098765\0"), "sleep runs"));
     assert!(!child.0.wait().expect("ended").success());
+    records::latest_build_is(client, "canceled");
 }
 
 fn the_cache_is_listed_and_pruned(client: &Stock) {

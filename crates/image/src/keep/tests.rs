@@ -145,7 +145,8 @@ fn cached_results_survive_until_they_are_pruned() {
     let usage = store.cache_usage();
     let rows: Vec<_> = usage.iter().map(|r| (r.key.as_str(), r.description.as_str(), r.uses, r.shared, r.in_use)).collect();
     assert_eq!(rows, [("a", "RUN a", 1, true, false), ("c", "RUN c", 0, false, false), ("b", "RUN b", 0, false, false)]);
-    assert!(usage[0].last_used > usage[0].created && usage[1].last_used == usage[1].created);
+    assert!(usage[0].last_used > usage[1].last_used && usage[1].last_used >= usage[1].created);
+    assert!(usage[2].last_used < usage[1].created, "the time of an unused result is that of its storage");
     assert!(usage.iter().all(|r| r.size > 1024), "archive and files: {usage:?}");
     store.remove("app:1", false, &|_| Vec::new()).expect("removed");
     check(&store, &root);

@@ -30,7 +30,7 @@ const PROBE_KNOWN: Duration = Duration::from_secs(300);
 
 /// How long a client waits for a registry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum RegistryTimeout {
+pub(crate) enum RegistryTimeout {
     Normal,
     Short,
     /// For requests with large bodies. The HTTP client would count the time of the upload as silence of the registry.

@@ -418,22 +418,13 @@ impl ImageStore {
         auth: &'a RegistryAuth,
     ) -> BoxFuture<'a, Result<(String, Vec<u8>)>> {
         Box::pin(async move {
-            let (_, manifest, config) = self.documents_at(reference, platform, auth, RegistryTimeout::Short).await?;
+            let (_, manifest, config) = self.remote_image(reference, platform, auth, RegistryTimeout::Short).await?;
             Ok((manifest.config.digest, config))
         })
     }
 
     /// Returns the manifest and the configuration of an image, and the source for [`ImageStore::remote_layer`].
     pub(crate) async fn remote_image(
-        self: &Arc<Self>,
-        reference: &str,
-        platform: &Platform,
-        auth: &RegistryAuth,
-    ) -> Result<(RemoteImage, ImageManifest, Vec<u8>)> {
-        self.documents_at(reference, Some(platform), auth, RegistryTimeout::Normal).await
-    }
-
-    async fn documents_at(
         self: &Arc<Self>,
         reference: &str,
         platform: Option<&Platform>,

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use skep_engine_api::ImportParameters;
-use skep_image::{ImageBuilder, ImageError, ImageStore, RegistryOptions};
+use skep_image::{Bundler, ImageBuilder, ImageError, ImageParts, ImageStore, RegistryOptions};
 use skep_types::host::{Progress, RegistryAuth, Removed};
 use tokio::sync::mpsc;
 
@@ -121,6 +121,29 @@ fn check(store: &Arc<ImageStore>, name: &str) {
 
 fn files(dir: &Path) -> usize {
     fs::read_dir(dir).map_or(0, Iterator::count)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn push_by_digest_creates_no_tag_and_no_stored_image() {
+    if !skep_testkit::has_root() {
+        return;
+    }
+    let mut bed = Testbed::new("digest");
+    let repository = format!("{}/team/app", bed.serve());
+    let here = bed.store("here");
+    let there = bed.store("there");
+    let mut base = Vec::new();
+    ImageBuilder::new().file("/text", "one", 0o644).write("base:1", &mut base).unwrap();
+    here.load_from(base.as_slice()).unwrap();
+    let config = br#"{"architecture": "arm64", "os": "linux", "config": {}}"#.to_vec();
+    let parts = ImageParts { config, layers: here.layers_of("base:1").unwrap(), attestation: None };
+    let bundle = Bundler::new(&here).images(&[parts]).unwrap();
+    let (sender, _steps) = listen();
+    bundle.push(&repository, true, &anonymous(), &sender).await.unwrap();
+    assert!(here.get(bundle.id()).is_err());
+    assert!(there.pull(&repository, &anonymous(), &sender).await.is_err());
+    let pulled = there.pull(&format!("{repository}@{}", bundle.digest()), &anonymous(), &sender).await.unwrap();
+    assert_eq!(pulled.id, bundle.id());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -21,7 +21,7 @@ use super::host_program::HostProgram;
 use super::late::LateMounts;
 use super::mapping::UserNamespace;
 use super::rootfs::make_dir_inside;
-use super::{inherited, init, supervisor};
+use super::{foreign, inherited, init, supervisor};
 use crate::seccomp::{Insn, load};
 
 /// Restrictions of a process.
@@ -246,7 +246,8 @@ impl Executor for Workload {
         let variables = spec.process().as_ref().and_then(|process| process.env().as_ref()).into_iter().flatten();
         let env = variables.map(|variable| text(variable)).collect::<Result<Vec<_>, _>>()?;
         let Err(e) = nix::unistd::execve(&path, &argv, &env);
-        let text = format!("exec {}: {e}", file.display());
+        let advice = foreign::advice(&file, e).map(|advice| format!(": {advice}")).unwrap_or_default();
+        let text = format!("exec {}: {e}{advice}", file.display());
         if self.is_first() {
             exit_with(&text);
         }

@@ -8,7 +8,7 @@ use skep_e2e::testbed::Testbed;
 use skep_testkit::registry::Registry;
 use skep_testkit::{images, program, skip};
 
-use super::{Stock, context, ran};
+use super::{Stock, context, ran, records};
 
 const OCI_INDEX: &str = "application/vnd.oci.image.index.v1+json";
 const OCI_MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
@@ -148,6 +148,8 @@ fn image_of_two_platforms_keeps_its_digest() {
         sh(&format!(
             "skopeo --insecure-policy copy --all --preserve-digests --src-tls-verify=false docker://{other} dir:whole"
         ));
+        empty(bed);
+        records::provenance_describes_the_build(client, registry, &format!("provenance/{name}"));
         empty(bed);
     });
 }

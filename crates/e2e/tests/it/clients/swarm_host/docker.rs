@@ -178,6 +178,13 @@ fn compose_builds_and_replaces_containers(socket: Socket<'_>, usr: &Path) {
     }
     assert_eq!(compose("run --rm -T client wget -qO- http://web"), "second");
     compose("down --volumes");
+    // Old releases of buildx cannot show the history.
+    if socket.ok("buildx --help").contains("history") {
+        let builds = || socket.command("buildx history ls --format {{.Status}}");
+        assert!(Run::of(&mut builds()).ok().contains("Completed"));
+        let host = socket.bed.host(socket.manager).socket(&socket.bed.playground.place);
+        assert_eq!(Run::of(builds().env("DOCKER_HOST", format!("unix://{}", host.display()))).ok(), "");
+    }
     assert_eq!(socket.ok("volume ls -q") + &socket.ok("network ls -q --filter name=shop"), "");
 }
 
