@@ -108,7 +108,7 @@ impl Attachments {
                 network: h.network.to_string(),
                 addr: Some(h.addr.addr),
                 names: h.names.clone(),
-                addr6: None,
+                addr6: h.addr6,
             };
             inner.entries.push(AttachmentEntry { desired, held: Some(h.clone()), waiting: Vec::new() });
         }
@@ -281,7 +281,14 @@ mod tests {
 
     fn held(container: &str, last: u8) -> HeldAddress {
         let addr = format!("10.0.1.{last}/24").parse().unwrap();
-        HeldAddress { container: container.into(), network: NetworkId(7), addr, names: vec![container.into()], each_host: None }
+        HeldAddress {
+            container: container.into(),
+            network: NetworkId(7),
+            addr,
+            names: vec![container.into()],
+            each_host: None,
+            addr6: None,
+        }
     }
 
     fn given(list: &AttachmentRequests, given: Vec<Result<HeldAddress, ControlError>>) -> AttachmentResponse {

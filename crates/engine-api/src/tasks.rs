@@ -76,6 +76,8 @@ pub trait TaskEngine: Send + Sync + 'static {
     fn has_waiting_client(&self, container: &str) -> bool;
     /// Starts a container. `files` are the contents of its secrets and configs, which are never written to disk.
     async fn start(&self, container: &str, files: &[Bytes]) -> Result<()>;
+    /// Starts a container of the swarm socket if its restart policy would have started it with the daemon.
+    async fn resume(&self, container: &str) -> Result<()>;
     /// Returns the ports on which a container serves others, with their answers. There are none without a network of its own.
     async fn probe(&self, container: &str, request: &ProbeRequest) -> Result<PortAnswers>;
     /// Runs a command in a container to its end. Returns its exit code and the end of its output.

@@ -7,9 +7,10 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use skep_types::attach::{AttachmentRequest, HeldAddress};
 use skep_types::container::NetworkJoin;
+use skep_types::swarm_host::{DEFAULT_NETWORK, is_swarm_container};
 
 use crate::Engine;
-use crate::container::{Container, ContainerRecord};
+use crate::container::{Container, ContainerRecord, DEFAULT_BRIDGE, request_of};
 use crate::error::{Code, EngineError, Result};
 use crate::net::NetworkRequest;
 
@@ -34,19 +35,29 @@ impl Engine {
         record: &ContainerRecord,
         join: &NetworkJoin,
     ) -> Result<NetworkRequest> {
-        let request = crate::container::request_of(join);
-        if join.assigned || self.net.is_local(&request.network).await {
+        let request = request_of(join);
+        let is_default = self.shares_default_network(record, join);
+        if !is_default && (join.assigned || self.net.is_local(&request.network).await) {
             return Ok(request);
         }
         match self.request_address(container, record, join).await {
-            Ok(held) => self.admitted(&held, request).await,
-            // The name may be an ID prefix of a local network.
+            Ok(held) => self.admitted(&held, NetworkRequest { is_default, ..request }).await,
+            // The name may be an ID prefix of a local network. Swarm sockets of 0.2.0 create no default network.
             Err(e) if e.code == Code::NotFound => match self.net.network(&request.network).await {
                 Ok(_) => Ok(request),
                 Err(_) => Err(e),
             },
             Err(e) => Err(e),
         }
+    }
+
+    /// True if a container of the swarm socket gets the default network of all nodes instead of this host's bridge. Overlay networks
+    /// can neither separate their containers nor give them a chosen MAC address.
+    fn shares_default_network(&self, record: &ContainerRecord, join: &NetworkJoin) -> bool {
+        is_swarm_container(&record.info.id, &record.info.config.labels)
+            && request_of(join).network == DEFAULT_BRIDGE
+            && join.mac.is_none()
+            && self.net.has_icc()
     }
 
     /// Completes the request for a network to which the managers have admitted a container. Creates the network if each host
@@ -77,10 +88,15 @@ impl Engine {
         names.extend(join.aliases.iter().cloned());
         let mut seen = std::collections::BTreeSet::new();
         names.retain(|n| seen.insert(n.clone()));
+        let mut network = join.network.clone();
+        if self.shares_default_network(record, join) {
+            // As on one host, the names of containers do not lead to the default network.
+            (network, names) = (DEFAULT_NETWORK.to_owned(), vec![container.id[..12].to_owned()]);
+        }
         // On a restart, use the ID of the network: the existing address can then be reused even if no manager is
         // reachable.
         let kept = record.places.iter().find(|p| p.asked == join.network).map(|p| p.held.network.to_string());
-        let network = kept.unwrap_or_else(|| join.network.clone());
+        let network = kept.unwrap_or(network);
         let request =
             AttachmentRequest { container: container.id.clone(), network, addr: join.address, names, addr6: join.address6 };
         let held = match tokio::time::timeout(WAIT, self.attachments.hold(request)).await {

@@ -41,6 +41,7 @@ mod userns;
 mod volumes;
 
 use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
 use serde::{Deserialize, Serialize};
@@ -60,7 +61,7 @@ pub(crate) use docker_paths::sync as sync_docker_paths;
 pub(crate) use driver::{ContainerDriver, DriverCall};
 pub(crate) use lifecycle::{FoundProcess, Intent};
 pub use log::has_readable_log;
-pub(crate) use network::request_of;
+pub(crate) use network::{DEFAULT as DEFAULT_BRIDGE, request_of};
 pub(crate) use relocate::relocate;
 
 use crate::attachments::OverlayAddress;
@@ -151,6 +152,8 @@ pub struct Container {
     pub(crate) ops: Arc<tokio::sync::Mutex<()>>,
     /// Clients that attached before the start.
     pending: Mutex<Vec<attach::PendingClient>>,
+    /// True for a container of the swarm socket that would have started with the daemon, until its next request.
+    is_held_back: AtomicBool,
 }
 
 impl Container {
@@ -182,6 +185,7 @@ impl Container {
             calls,
             ops: Arc::default(),
             pending: Mutex::default(),
+            is_held_back: AtomicBool::default(),
         };
         (container, receiver)
     }

@@ -7,6 +7,9 @@
 //! Kernels without macvlan need veth pairs and a bridge instead. Containers created by an old release of Skep also have
 //! them. As long as the host has such a container, all containers on the network use the bridge, which then has the
 //! neighbour entries.
+//!
+//! The default network of the swarm socket always has the bridge, and outlasts its last container. The kernel needs tens of milliseconds
+//! to delete a link, for which `docker run --rm` would wait. Unlike a macvlan device, a veth pair can be left to the kernel.
 
 use std::net::IpAddr;
 
@@ -14,6 +17,7 @@ use imbl::OrdMap;
 use skep_types::dataplane::{DataPlane, OverlayEndpoint};
 use skep_types::list::List;
 use skep_types::net::Pairing;
+use skep_types::swarm_host::DEFAULT_NETWORK;
 use skep_types::underlay::TunnelStage;
 
 use crate::facts::{EndpointNetwork, Facts};
@@ -26,7 +30,7 @@ pub const BRIDGE: &str = "br0";
 /// Name of the VXLAN device in an overlay namespace.
 pub const VXLAN: &str = "vx0";
 
-/// Returns the desired state of the namespace for the overlay network `id`; `None` if no local container is attached, or if the
+/// Returns the desired state of the namespace for the overlay network `id`; `None` if no local container needs it, or if the
 /// network is not in the data plane.
 #[must_use]
 pub fn overlay(facts: &Facts, id: &str) -> Option<NetnsState> {
@@ -37,8 +41,11 @@ pub(crate) fn plan(facts: &Facts, id: &str, kept: &mut Entries) -> Option<NetnsS
     let member = facts.member.as_ref()?;
     let view = facts.overlay(id)?;
     let to = EndpointNetwork::Overlay(id.to_owned());
-    facts.attached(&to).next()?;
-    let bridged = facts.attached(&to).any(|(_, endpoint)| endpoint.veth.is_some());
+    let is_default = view.name == DEFAULT_NETWORK;
+    if !is_default && facts.attached(&to).next().is_none() {
+        return None;
+    }
+    let bridged = is_default || facts.attached(&to).any(|(_, endpoint)| endpoint.veth.is_some());
     let mtu = Some(member.overlay_mtu(view));
     let mut state = NetnsState::default();
     let port = host::frames_port(member, view.encrypted);
@@ -80,9 +87,14 @@ impl Entries {
             *self = Self { pairing, bridged, stage, ..Self::default() };
         }
         let neighbour_dev = if bridged { BRIDGE } else { VXLAN };
-        for moved in self.endpoints.follow(endpoints, &plane.peers) {
+        let moves = self.endpoints.follow(endpoints, &plane.peers);
+        // All removals come first, because an IPv6 address can pass to another endpoint.
+        for six in moves.iter().filter_map(|moved| moved.old6.or_else(|| pairing?.to_v6(moved.addr))) {
+            self.neighbours.remove(&(neighbour_dev.to_owned(), six.into()));
+        }
+        for moved in moves {
             let mac = Mac::of(moved.addr);
-            let six = pairing.and_then(|pairing| pairing.to_v6(moved.addr)).map(IpAddr::from);
+            let six = pairing.and_then(|pairing| moved.new6.or_else(|| pairing.to_v6(moved.addr))).map(IpAddr::from);
             for addr in six.into_iter().chain([IpAddr::from(moved.addr)]) {
                 set(&mut self.neighbours, (neighbour_dev.to_owned(), addr), moved.new.is_some().then_some(mac));
             }

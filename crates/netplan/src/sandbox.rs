@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
 use skep_types::IpNet;
+use skep_types::swarm_host::DEFAULT_NETWORK;
 
 use crate::facts::{ContainerNetworks, Endpoint, EndpointNetwork, Facts};
 use crate::host::LOCAL_TABLE;
@@ -150,6 +151,8 @@ fn table(facts: &Facts, container: &ContainerNetworks, version: IpVersion, kept:
             EndpointNetwork::Overlay(id) => Some(id.as_str()),
             EndpointNetwork::Bridge(_) | EndpointNetwork::Link(..) | EndpointNetwork::Plugin => None,
         })
+        // No service can join it, and a table would slow down each `docker run` of the swarm socket.
+        .filter(|id| facts.overlay(id).is_none_or(|view| view.name != DEFAULT_NETWORK))
         .collect();
     if !overlays.is_empty() {
         let (ids, views): (Vec<_>, Vec<_>) =

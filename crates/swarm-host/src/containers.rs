@@ -2,12 +2,13 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 use skep_engine_api::{
-    Archive, AttachOptions, ContainerCount, Containers, CopyOptions, ExitFuture, Result, Stdio, Upload, WaitCondition, Waited,
+    Archive, AttachOptions, ContainerCount, Containers, CopyOptions, ExitFuture, Result, Stdio, Upload, WaitCondition,
 };
 use skep_state::Store;
 use skep_types::NodeId;
@@ -23,14 +24,14 @@ use skep_types::usage::{FilesystemChange, HostLoad, LoadFilter, LoadHistory, New
 use tokio::sync::mpsc;
 
 use crate::create::{NODE_LABELS, reservations};
-use crate::events::KILLED;
 use crate::jobs::{self, Job};
 use crate::links::is_ready;
 use crate::protocol::{Call, ContainerCall};
+use crate::returns::is_down;
 use crate::{SwarmHost, execs, guard, invalid, networks, not_offered, ports, streams};
 
 /// Completes a node's record from the tables, and hides that the container is a task.
-fn shown(store: &Store, job: &Job, mut info: ContainerInfo) -> ContainerInfo {
+fn shown(store: &Store, job: &Job, gateway: Option<Ipv4Addr>, mut info: ContainerInfo) -> ContainerInfo {
     job.name().clone_into(&mut info.name);
     info.config.labels.remove(TASK_LABEL);
     if info.pid != 0 {
@@ -40,19 +41,22 @@ fn shown(store: &Store, job: &Job, mut info: ContainerInfo) -> ContainerInfo {
         *id = execs::public_id(&info.id, id);
     }
     networks::show_names(store, &mut info);
+    networks::show_endpoints(store, gateway, &mut info.endpoints);
     info
 }
 
 impl SwarmHost {
     async fn list_node(&self, node: NodeId) -> Result<Vec<ContainerInfo>> {
         let listed = async { self.link(node).await?.list().await }.await;
+        let gateway = self.gateway().await;
         let store = self.store()?;
         if !is_ready(&store, node) {
             return Ok(Vec::new());
         }
         // A node that returns still has the containers that were given up.
-        let current =
-            |info: ContainerInfo| Some(shown(&store, &jobs::by_id(&store, &info.id).filter(|job| job.node == node)?, info));
+        let current = |info: ContainerInfo| {
+            Some(shown(&store, &jobs::by_id(&store, &info.id).filter(|job| job.node == node)?, gateway, info))
+        };
         Ok(listed?.into_iter().filter_map(current).collect())
     }
 
@@ -113,7 +117,8 @@ impl Containers for SwarmHost {
         let job = self.job(target).await?;
         // Callers continue with this ID, so a node must not be able to choose it.
         let info = self.container_of(&job).await?.filter(|info| info.id == job.container());
-        Ok(shown(&*self.store()?, &job, info.ok_or_else(|| jobs::no_container(target))?))
+        let gateway = self.gateway().await;
+        Ok(shown(&*self.store()?, &job, gateway, info.ok_or_else(|| jobs::no_container(target))?))
     }
 
     async fn create(&self, request: CreateContainer) -> Result<String> {
@@ -173,6 +178,11 @@ impl Containers for SwarmHost {
     }
 
     async fn remove(&self, target: &str, force: bool, volumes: bool) -> Result<()> {
+        // The client does not need the container, so it does not wait for the return of its node.
+        let lost = self.store().map(|store| jobs::find(&store, target).ok().filter(|job| is_down(&store, job.node)))?;
+        if force && let Some(job) = lost {
+            return self.delete_job(job.service.id).await;
+        }
         let Err(error) = self.call_container::<()>(target, ContainerCall::Remove { force, volumes }).await else {
             return Ok(());
         };
@@ -221,8 +231,12 @@ impl Containers for SwarmHost {
     }
 
     async fn wait(&self, target: &str, condition: WaitCondition) -> Result<ExitFuture> {
-        let (_, mut from) = self.stream(target, ContainerCall::Wait(condition)).await?;
-        Ok(Box::pin(async move { from.answer().await.unwrap_or_else(|lost| Waited { code: KILLED, error: lost.message }) }))
+        let job = self.job(target).await?;
+        let (_, from) = self
+            .stream(&job.container(), ContainerCall::Wait(condition))
+            .await
+            .map_err(|error| jobs::as_named(error, &job, target))?;
+        Ok(Box::pin(self.clone().await_exit(job, condition, from)))
     }
 
     async fn attach(&self, target: &str, options: AttachOptions) -> Result<Stdio> {

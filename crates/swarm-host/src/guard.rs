@@ -14,7 +14,7 @@ use skep_types::host_access::{self, AccessKind, HostAccess};
 use skep_types::object::Network;
 use skep_types::resources::Limits;
 use skep_types::spec::NetworkSpec;
-use skep_types::swarm_host::OWNER_LABEL;
+use skep_types::swarm_host::{DEFAULT_NETWORK, OWNER_LABEL};
 use skep_types::volume_names::VolumeNames;
 
 use crate::links::is_ready;
@@ -213,12 +213,21 @@ impl<'a> ForeignVolumes<'a> {
 /// Checks that containers may join a network.
 pub(crate) fn network(allowed: Allowed, store: &Store, network: &Network) -> Result<()> {
     let name = &network.spec.name;
+    check_not_default(name)?;
     if !network.spec.attachable {
         return Err(denied(format!("network {name} not manually attachable")));
     }
     let has_services = store.services_with(ServiceTag::Network(network.id)).next().is_some();
     let is_foreign = has_services || !network.spec.labels.contains_key(OWNER_LABEL);
     allowed.require(Switch::Networks, "the network", is_foreign.then_some(name))
+}
+
+/// Clients know the default network only as `bridge`.
+fn check_not_default(name: &str) -> Result<()> {
+    if name == DEFAULT_NETWORK {
+        return Err(denied(format!("operation is not permitted on predefined {name} network: its name here is bridge")));
+    }
+    Ok(())
 }
 
 pub(crate) fn network_removal(network: &Network) -> Result<()> {
@@ -233,6 +242,7 @@ pub(crate) fn other_driver() -> ControlError {
 }
 
 pub(crate) fn new_network(spec: &NetworkSpec) -> Result<()> {
+    check_not_default(&spec.name)?;
     if spec.ingress || spec.each_host.is_some() {
         return Err(other_driver());
     }

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::TryFutureExt;
 use serde::de::DeserializeOwned;
 use skep_engine_api::Result;
 use skep_state::Store;
@@ -15,9 +14,10 @@ use skep_types::swarm_host::{JobChange, ServiceKind, container_id, job_name};
 use skep_types::{NodeId, ServiceId};
 
 use crate::channel::{Receiver, Sender};
-use crate::links::{Link, is_ready};
+use crate::links::Link;
 use crate::mounts::DOCKER_SOCKET;
 use crate::protocol::{Call, ContainerCall};
+use crate::returns::is_down;
 use crate::{SwarmHost, invalid};
 
 /// Number of digits at the start of a container's ID that are the ID of its job.
@@ -142,19 +142,23 @@ impl SwarmHost {
         find(&*self.store()?, &link.container).ok().filter(|job| job.node == parent.node).ok_or_else(|| no_container(target))
     }
 
-    /// Runs a call on the node of a job. The planner deletes the jobs of a node just after it is down, but clients whose streams have ended
-    /// can be faster. They get the same answer as later ones.
+    /// Runs a call on the node of a job. While the node is down, it waits until the node returns or the container is given up.
     async fn on_node<T, F>(&self, job: &Job, call: impl FnOnce(Arc<Link>) -> F) -> Result<T>
     where
         F: Future<Output = Result<T>>,
     {
-        let error = match self.link(job.node).and_then(call).await {
-            Err(error) if error.code == Code::Unavailable => error,
-            answer => return answer,
+        let link = match self.link(job.node).await {
+            Err(_) if is_down(&*self.store()?, job.node) => {
+                self.await_return(job).await?;
+                self.link(job.node).await?
+            }
+            opened => opened?,
         };
-        let is_deleted = |store: &Store| store.service(job.service.id).is_none();
-        self.settle(|store| is_ready(store, job.node) || is_deleted(store)).await;
-        Err(if is_deleted(&*self.store()?) { no_container(&job.container()) } else { error })
+        match call(link).await {
+            // The node may have received the call, so it is not repeated.
+            Err(error) if error.code == Code::Unavailable => self.await_return(job).await.and(Err(error)),
+            answer => answer,
+        }
     }
 
     pub(crate) async fn call_job<T: DeserializeOwned>(&self, job: &Job, call: ContainerCall) -> Result<T> {
@@ -191,7 +195,7 @@ impl SwarmHost {
     /// Waits for the end of a job without a container. `rm` does not wait for that, because few clients need it. If the job stays, the caller's
     /// next step names it.
     pub(crate) async fn await_removal(&self, job: &Job) {
-        if self.is_vacant(job).await != Ok(true) {
+        if self.await_return(job).await.is_err() || self.is_vacant(job).await != Ok(true) {
             return;
         }
         let deleted = self.until(|store| store.service(job.service.id).is_none().then_some(()));

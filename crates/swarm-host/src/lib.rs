@@ -14,6 +14,7 @@ mod backend;
 mod channel;
 mod containers;
 mod create;
+mod default_network;
 mod events;
 mod execs;
 mod guard;
@@ -25,11 +26,13 @@ mod mounts;
 mod networks;
 mod ports;
 mod protocol;
+mod returns;
 mod server;
 mod socket;
 mod streams;
 mod volumes;
 
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -55,6 +58,8 @@ pub struct SwarmHost {
     events: Arc<events::EventLog>,
     /// Held while a container with fixed ports starts, so that a concurrent start does not treat it as stopped.
     publishing: Arc<tokio::sync::Mutex<()>>,
+    /// The gateway of the node on which the clients run, if they are containers with a mounted socket.
+    client_gateway: Option<Ipv4Addr>,
 }
 
 impl SwarmHost {
@@ -68,7 +73,17 @@ impl SwarmHost {
         sockets: Vec<PathBuf>,
     ) -> Self {
         let sockets = sockets.into();
-        Self { node, own, images, allowed, sockets, links: Arc::default(), events: Arc::default(), publishing: Arc::default() }
+        Self {
+            node,
+            own,
+            images,
+            allowed,
+            sockets,
+            links: Arc::default(),
+            events: Arc::default(),
+            publishing: Arc::default(),
+            client_gateway: None,
+        }
     }
 
     /// Begins to follow the swarm, and returns the state for the API. The arguments must have this value as their

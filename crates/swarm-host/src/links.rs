@@ -23,7 +23,7 @@ use crate::{SwarmHost, jobs, socket, streams};
 /// Time for opening a tunnel. It allows for a node that changes its manager.
 const CONNECT: Duration = Duration::from_secs(8);
 /// Time after which the request for a tunnel is repeated. It is lost if the node has no session at that moment.
-const REPEAT: Duration = Duration::from_secs(1);
+pub(crate) const REPEAT: Duration = Duration::from_secs(1);
 /// Changes of the tables within this time are handled together, because each round reads all hidden jobs.
 const GATHER: Duration = Duration::from_millis(100);
 /// Max containers in the list of a node, which this manager keeps in memory. No host runs as many.
@@ -86,6 +86,7 @@ impl SwarmHost {
             }
             let link = Arc::new(Link { channel: Channel::connect(self.tunnel(node).await?).await?, list: Default::default() });
             tokio::spawn(Arc::clone(&self.events).follow_node(node, Arc::clone(&link)));
+            tokio::spawn(self.clone().resume(node, Arc::clone(&link)));
             Ok(Arc::clone(slot.insert(link)))
         };
         match tokio::time::timeout(CONNECT, open).await {
@@ -140,7 +141,10 @@ impl SwarmHost {
     async fn keep_link(self: Arc<Self>, node: NodeId, socket: Option<ApiState>) {
         loop {
             let kept = match (self.link(node).await, &socket) {
-                (Ok(link), Some(app)) => socket::serve(link, app.clone()).await,
+                (Ok(link), Some(app)) => {
+                    let app = self.seen_from(&link, app).await;
+                    socket::serve(link, app).await
+                }
                 (opened, _) => opened.map(drop),
             };
             if let Err(error) = kept {

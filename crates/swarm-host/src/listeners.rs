@@ -1,10 +1,12 @@
 //! The ports on which programs of the nodes listen. On the routing mesh, a container would get their connections on every node.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader};
 
 use futures_util::future::join_all;
 use skep_engine_api::Result;
+use skep_state::Store;
 use skep_types::NodeId;
 use skep_types::control::{Code, ControlError};
 use skep_types::spec::{PortConfig, Protocol};
@@ -56,15 +58,42 @@ pub(crate) async fn of_this_host() -> Result<Listeners> {
     read.map_err(|error| ControlError::new(Code::Internal, format!("read the listening ports of a node: {error}")))
 }
 
-impl SwarmHost {
+/// The ports of the nodes' programs, each with one of its nodes.
+#[derive(Default)]
+pub(crate) struct BusyPorts(BTreeMap<(Protocol, u16), NodeId>);
+
+impl BusyPorts {
+    pub(crate) fn contains(&self, protocol: Protocol, port: u16) -> bool {
+        self.0.contains_key(&(protocol, port))
+    }
+
     /// Fails as one host does if a program listens on one of the fixed ports.
-    pub(crate) async fn check_listeners(&self, ports: &[PortConfig]) -> Result<()> {
-        let store = self.store()?;
+    pub(crate) fn check(&self, store: &Store, ports: &[PortConfig]) -> Result<()> {
         // The leader decides about the ports of services and other containers.
-        let is_new = |port: &&PortConfig| port.published != 0 && store.port_owner(port.protocol, port.published).is_none();
-        let ports: Vec<&PortConfig> = ports.iter().filter(is_new).collect();
+        for port in ports.iter().filter(|port| store.port_owner(port.protocol, port.published).is_none()) {
+            if let Some(node) = self.0.get(&(port.protocol, port.published)) {
+                // Clients match on the first part, which is Docker's text.
+                let text = format!(
+                    "failed to set up container networking: Bind for 0.0.0.0:{} failed: port is already allocated: a program on {} \
+                     listens on it. Publish another port",
+                    port.published,
+                    store.node_name(*node)
+                );
+                return Err(ControlError::new(Code::Internal, text));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl SwarmHost {
+    /// Returns the ports that the fixed ones among `ports` must avoid.
+    pub(crate) async fn busy_ports(&self, ports: &[PortConfig]) -> Result<BusyPorts> {
+        let store = self.store()?;
+        let mut busy = BusyPorts::default();
+        let ports: Vec<&PortConfig> = ports.iter().filter(|port| port.published != 0).collect();
         if ports.is_empty() || self.allowed.has_host_network() {
-            return Ok(());
+            return Ok(busy);
         }
         // Nodes of 0.2.0 do not have the call.
         let able = store.nodes().filter(|node| is_ready(&store, node.id) && node.description.form >= UNDERLAY_FORMAT);
@@ -81,18 +110,11 @@ impl SwarmHost {
                 }
                 answer => answer?,
             };
-            if let Some(port) = ports.iter().find(|port| listeners.contains(&(port.protocol, port.published))) {
-                // Clients match on the first part, which is Docker's text.
-                let text = format!(
-                    "failed to set up container networking: Bind for 0.0.0.0:{} failed: port is already allocated: a program on {} \
-                     listens on it. Publish another port",
-                    port.published,
-                    store.node_name(*node)
-                );
-                return Err(ControlError::new(Code::Internal, text));
+            for listener in listeners {
+                busy.0.entry(listener).or_insert(*node);
             }
         }
-        Ok(())
+        Ok(busy)
     }
 }
 

@@ -1,13 +1,14 @@
 //! The networks of the swarm socket. Each is an attachable overlay network, also if the client has requested a bridge, so that its containers can
 //! run on any node.
 
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use skep_engine_api::{Containers, Networks, Result};
 use skep_state::Store;
 use skep_types::NodeId;
-use skep_types::container::{ContainerInfo, CreateContainer, NetworkJoin};
+use skep_types::container::{ContainerInfo, CreateContainer, EndpointInfo, NetworkJoin};
 use skep_types::control::{Code, ControlError, ControlRequest, ControlResponse};
 use skep_types::dataplane::DataPlane;
 use skep_types::host::{Addressing, LocalNetworkInfo};
@@ -15,13 +16,14 @@ use skep_types::netreport::NetworkReport;
 use skep_types::object::Network;
 use skep_types::sharing::other_container;
 use skep_types::spec::NetworkSpec;
-use skep_types::swarm_host::OWNER_LABEL;
+use skep_types::swarm_host::{DEFAULT_NETWORK, OWNER_LABEL};
 
+use crate::default_network::{self, BRIDGE};
 use crate::protocol::ContainerCall;
 use crate::{Allowed, SwarmHost, denied, guard};
 
-/// The networks that each node has for itself.
-const PREDEFINED: [&str; 3] = ["bridge", "host", "none"];
+/// The networks that each node knows by name.
+const PREDEFINED: [&str; 3] = [BRIDGE, "host", "none"];
 
 /// Finds a network that clients may use, by its ID, its name or a unique prefix of its ID.
 fn find(store: &Store, allowed: Allowed, target: &str) -> Result<Arc<Network>> {
@@ -46,6 +48,21 @@ pub(crate) fn show_names(store: &Store, info: &mut ContainerInfo) {
     info.endpoints.retain(|endpoint| store.ingress().is_none_or(|ingress| ingress.spec.name != endpoint.network));
 }
 
+/// Shows the gateway that answers, and one ID for the default network of all nodes.
+pub(crate) fn show_endpoints(store: &Store, gateway: Option<Ipv4Addr>, endpoints: &mut [EndpointInfo]) {
+    for endpoint in endpoints {
+        if endpoint.network == BRIDGE
+            && let Some(network) = default_network::find(store)
+        {
+            endpoint.network_id = network.id.to_string();
+        }
+        let network = endpoint.network_id.parse().ok().and_then(|id| store.network(id));
+        if network.is_some_and(|network| !network.spec.internal && network.spec.each_host.is_none()) {
+            endpoint.gateway = gateway.or(endpoint.gateway);
+        }
+    }
+}
+
 /// Finds a removed network among those of a container. A container that has never run has only its ID, so `force` accepts any name.
 fn removed_network(store: &Store, joins: &[NetworkJoin], target: &str, force: bool) -> Option<String> {
     let all = || joins.iter().map(|join| &join.network);
@@ -59,18 +76,23 @@ fn as_named(error: &ControlError, id: &str, name: &str) -> ControlError {
 }
 
 /// Shows a network like one of a single host. The owner label has the driver that the client has requested.
-fn shown(network: &Network) -> LocalNetworkInfo {
+fn shown(network: &Network, gateway: Option<Ipv4Addr>) -> LocalNetworkInfo {
+    let mut subnets = skep_api::subnets(network);
+    // Clients compare a subnet that they have chosen with their configuration.
+    let is_chosen = network.spec.subnet.is_some() && network.spec.name != DEFAULT_NETWORK;
+    if !is_chosen
+        && !network.spec.internal
+        && let Some((subnet, gateway)) = subnets.first_mut().zip(gateway)
+    {
+        subnet.gateway = Some(gateway.into());
+    }
     let NetworkSpec { name, mut labels, options, internal, .. } = network.spec.clone();
     LocalNetworkInfo {
         id: network.id.to_string(),
         name,
         created: network.meta.created_at,
         driver: labels.remove(OWNER_LABEL).filter(|driver| driver == "bridge").unwrap_or_else(|| "overlay".to_owned()),
-        addressing: Addressing {
-            subnets: skep_api::subnets(network),
-            ipv6: Some(network.v6.is_some()),
-            ..Addressing::default()
-        },
+        addressing: Addressing { subnets, ipv6: Some(network.v6.is_some()), ..Addressing::default() },
         internal,
         attachable: true,
         labels,
@@ -83,6 +105,11 @@ impl SwarmHost {
     async fn predefined(&self) -> Vec<LocalNetworkInfo> {
         let mut all = self.own.local.networks.list().await;
         all.retain(|network| PREDEFINED.contains(&network.name.as_str()));
+        let gateway = self.gateway().await;
+        let shared = default_network::find(&self.store().unwrap_or_default()).map(|network| shown(network, gateway));
+        if let Some((bridge, shared)) = all.iter_mut().find(|network| network.name == BRIDGE).zip(shared) {
+            (bridge.id, bridge.addressing) = (shared.id, shared.addressing);
+        }
         all
     }
 
@@ -90,7 +117,14 @@ impl SwarmHost {
     async fn on_nodes(&self, target: &str) -> Result<String> {
         let name = match target {
             "" | "default" | "bridge" | "host" | "none" => target.to_owned(),
-            _ => match self.predefined().await.into_iter().find(|network| network.id == target) {
+            // Until the first container starts, clients see the ID of this host's bridge.
+            _ => match self
+                .predefined()
+                .await
+                .into_iter()
+                .chain(self.own.local.networks.list().await)
+                .find(|network| network.id == target && PREDEFINED.contains(&network.name.as_str()))
+            {
                 Some(network) => network.name,
                 None => self.look_up(|store| find(store, self.allowed, target)).await?.id.to_string(),
             },
@@ -127,7 +161,7 @@ impl SwarmHost {
     }
 
     fn network_event(&self, action: &str, network: &Network) {
-        let LocalNetworkInfo { id, name, driver, .. } = shown(network);
+        let LocalNetworkInfo { id, name, driver, .. } = shown(network, None);
         self.events.emit("network", action, &id, &[("name", &name), ("type", &driver)]);
     }
 }
@@ -136,12 +170,13 @@ impl SwarmHost {
 impl Networks for SwarmHost {
     async fn list(&self) -> Vec<LocalNetworkInfo> {
         let mut all = self.predefined().await;
+        let gateway = self.gateway().await;
         let store = self.store().unwrap_or_default();
         all.extend(
             store
                 .networks()
                 .filter(|network| guard::network(self.allowed, &store, network).is_ok())
-                .map(|network| shown(network)),
+                .map(|network| shown(network, gateway)),
         );
         all
     }
@@ -175,7 +210,15 @@ impl Networks for SwarmHost {
     async fn connect(&self, network: &str, container: &str, join: NetworkJoin) -> Result<()> {
         let id = self.on_nodes(network).await?;
         let call = ContainerCall::Connect(Box::new(NetworkJoin { network: id.clone(), ..join }));
-        self.call_container(container, call).await.map_err(|error| as_named(&error, &id, network))
+        let Err(error) = self.call_container::<()>(container, call).await else { return Ok(()) };
+        // Docker has another status and text for overlay networks, but clients expect those for a bridge.
+        if error.code == Code::Conflict
+            && let Ok(info) = Containers::get(self, container).await
+            && let Some(endpoint) = info.endpoints.iter().find(|endpoint| endpoint.network_id == id)
+        {
+            return Err(denied(format!("endpoint with name {} already exists in network {}", info.name, endpoint.network)));
+        }
+        Err(as_named(&error, &id, network))
     }
 
     async fn disconnect(&self, network: &str, container: &str, force: bool) -> Result<()> {

@@ -1,5 +1,5 @@
 //! Published ports, on the routing mesh. As on one host, they conflict only between running containers: a container claims its ports when it
-//! starts, and keeps them until another one needs them.
+//! starts, and keeps them until another one needs them. The choice from a range is made at that time, too.
 
 use std::net::IpAddr;
 
@@ -13,6 +13,7 @@ use skep_types::spec::{PortConfig, Protocol, PublishMode};
 use skep_types::swarm_host::JobChange;
 
 use crate::jobs::{Job, REPORTED, as_named};
+use crate::listeners::BusyPorts;
 use crate::protocol::ContainerCall;
 use crate::{SwarmHost, invalid};
 
@@ -69,8 +70,8 @@ pub(crate) fn shown(job: &Job) -> Vec<PortMap> {
 }
 
 /// Returns the other containers that have one of a job's fixed ports.
-fn holders(store: &Store, job: &Job) -> Vec<Job> {
-    let owners = job.service.spec.endpoint.ports.iter().filter_map(|port| store.port_owner(port.protocol, port.published));
+fn holders(store: &Store, job: &Job, ports: &[PortConfig]) -> Vec<Job> {
+    let owners = ports.iter().filter_map(|port| store.port_owner(port.protocol, port.published));
     let others: std::collections::BTreeSet<_> = owners.filter(|id| *id != job.service.id).collect();
     others.into_iter().filter_map(|id| Job::of(store, store.service(id)?)).collect()
 }
@@ -79,6 +80,7 @@ impl SwarmHost {
     /// Makes a call that starts a container. Before it, the ports lead to the container from this host, which clients connect to.
     pub(crate) async fn start_published(&self, target: &str, call: ContainerCall) -> Result<()> {
         let mut job = self.job(target).await?;
+        self.provide_default_network().await?;
         let mut _turn = None;
         if job.service.spec.endpoint.ports.iter().any(|port| port.published != 0) {
             _turn = Some(self.publishing.lock().await);
@@ -96,16 +98,68 @@ impl SwarmHost {
         self.call_job(&job, call).await.map_err(|error| as_named(error, &job, target))
     }
 
+    /// True if a container does not need its ports.
+    async fn is_stopped(&self, job: &Job) -> Result<bool> {
+        let state = self.container_of(job).await?.map(|info| info.state);
+        Ok(!matches!(state, Some(ContainerState::Running | ContainerState::Restarting)))
+    }
+
+    /// Returns an unused port of a range, or else that of a stopped container. `chosen` are the container's other ports.
+    async fn free_port(&self, map: &PortMap, chosen: &[PortConfig], busy: &BusyPorts) -> Result<Option<u16>> {
+        let store = self.store()?;
+        let is_chosen = |number: &u16| chosen.iter().any(|own| (own.protocol, own.published) == (map.protocol, *number));
+        let range: Vec<u16> = (map.host_port..=map.host_port_end).filter(|number| !is_chosen(number)).collect();
+        let owner = |number: u16| store.port_owner(map.protocol, number);
+        if let Some(unused) = range.iter().find(|number| owner(**number).is_none() && !busy.contains(map.protocol, **number)) {
+            return Ok(Some(*unused));
+        }
+        for number in range {
+            if let Some(holder) = owner(number).and_then(|id| Job::of(&store, store.service(id)?))
+                && self.is_stopped(&holder).await?
+            {
+                return Ok(Some(number));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the ports of a job, with another choice from its range for each one that is in use.
+    async fn choose_ports(&self, job: &Job, busy: &BusyPorts) -> Result<Vec<PortConfig>> {
+        let mut ports = job.service.spec.endpoint.ports.clone();
+        let store = self.store()?;
+        let is_used = |port: &PortConfig| {
+            store.port_owner(port.protocol, port.published).is_some() || busy.contains(port.protocol, port.published)
+        };
+        let used: Vec<usize> = (0..ports.len()).filter(|at| is_used(&ports[*at])).collect();
+        if used.is_empty() {
+            return Ok(ports);
+        }
+        // Only the node has the ranges.
+        let maps = self.container_of(job).await?.map(|info| info.host.ports).unwrap_or_default();
+        for at in used {
+            let PortConfig { protocol, target, published, .. } = ports[at];
+            let is_source = |map: &&PortMap| {
+                (map.protocol, map.container_port) == (protocol, target)
+                    && (map.host_port..=map.host_port_end).contains(&published)
+            };
+            if let Some(map) = maps.iter().find(is_source) {
+                ports[at].published = self.free_port(map, &ports, busy).await?.unwrap_or(published);
+            }
+        }
+        Ok(ports)
+    }
+
     async fn publish(&self, job: &Job) -> Result<()> {
-        self.check_listeners(&job.service.spec.endpoint.ports).await?;
+        let busy = self.busy_ports(&job.service.spec.endpoint.ports).await?;
+        let ports = self.choose_ports(job, &busy).await?;
+        busy.check(&*self.store()?, &ports)?;
         let mut stopped = Vec::new();
-        for holder in self.store().map(|store| holders(&store, job))? {
-            let state = self.container_of(&holder).await?.map(|info| info.state);
-            if !matches!(state, Some(ContainerState::Running | ContainerState::Restarting)) {
+        for holder in self.store().map(|store| holders(&store, job, &ports))? {
+            if self.is_stopped(&holder).await? {
                 stopped.push(holder.service.id);
             }
         }
-        self.change(job, JobChange::Publish { stopped }).await?;
+        self.change(job, JobChange::Publish { stopped, ports }).await?;
         let is_routed = |plane: &DataPlane| {
             let ports = plane.ingress.iter().flat_map(|ingress| ingress.ports.iter());
             ports.flat_map(|port| port.backends.iter()).any(|backend| backend.task == Some(job.task.id))

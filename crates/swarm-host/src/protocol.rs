@@ -1,6 +1,8 @@
 //! The calls of a manager on a node. Unless stated, the answer is the result of the method with the same name in `skep-engine-api`, followed by
 //! its stream. Consecutive releases exchange these values, so names never change.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 use skep_engine_api::{AttachOptions, CopyOptions, NewVolume, WaitCondition};
 use skep_types::container::{CreateContainer, ExecConfig, NetworkJoin};
@@ -33,6 +35,10 @@ pub(crate) enum Call {
     Accept,
     /// Answered with the protocol and the port of each listening socket of the host.
     Listeners,
+    /// Answered with the address at which the node's containers reach their host, if there is one.
+    Gateway,
+    /// The containers with these IDs still exist in the swarm, so their restart policies apply after a start of the daemon.
+    Resume(BTreeSet<String>),
 }
 
 #[derive(Serialize, Deserialize)]

@@ -101,6 +101,8 @@ impl NodeServer {
             Call::Volume(call) => self.volume(call, to).await,
             Call::Events { after } => events::send(&self.local, after, to).await,
             Call::Listeners => to.answer(crate::listeners::of_this_host()).await,
+            Call::Gateway => to.answer(async { Ok(self.gateway().await) }).await,
+            Call::Resume(ids) => to.answer(self.resume(&ids)).await,
             Call::Accept => {
                 let (read, write) = to.confirm(self.socket.accept()).await?.into_split();
                 // The connection ends with the last response, or with an error if the container has closed it.
@@ -117,6 +119,23 @@ impl NodeServer {
         request.volume_labels.insert(OWNER_LABEL.to_owned(), String::new());
         self.socket.mount(&mut request.host).await?;
         self.runner.order(task, request).await
+    }
+
+    /// Starts the oldest containers first, because later ones may need their namespaces.
+    async fn resume(&self, ids: &BTreeSet<String>) -> Result<()> {
+        let mut stopped = self.local.containers.list().await?;
+        stopped.retain(|info| info.pid == 0 && ids.contains(&info.id));
+        stopped.sort_by_key(|info| info.created);
+        for info in stopped {
+            let started = async {
+                self.socket.provide_for(&info.host).await?;
+                self.runner.resume(&info.id).await
+            };
+            if let Err(error) = started.await {
+                tracing::warn!(container = info.id, %error, "swarm socket: a container with a restart policy did not start");
+            }
+        }
+        Ok(())
     }
 
     async fn container(&self, id: &str, call: ContainerCall, to: &mut Sender, from: Receiver) -> Result<()> {

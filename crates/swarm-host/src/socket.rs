@@ -62,6 +62,11 @@ impl ForwardedSocket {
         Ok(())
     }
 
+    /// Creates the socket if an existing container mounts it.
+    pub(crate) async fn provide_for(&self, host: &HostConfig) -> Result<()> {
+        if host_paths(host).contains(&self.path.as_str()) { self.listener().await.map(drop) } else { Ok(()) }
+    }
+
     /// Shows the Docker socket again. Clients copy the mounts of their own container to new ones.
     pub(crate) fn hide(&self, mut info: ContainerInfo) -> ContainerInfo {
         replace_paths(&mut info.host, |path| path == self.path, DOCKER_SOCKET);

@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 use crate::control::{ControlError, NodeLocalNetwork};
 use crate::{Ipv4Net, NetworkId};
 
+/// First object format with [`HeldAddress::addr6`].
+pub const OWN_IPV6_FORMAT: u32 = 19;
+
 /// Request for a container's address on an overlay network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AttachmentRequest {
@@ -50,6 +53,9 @@ pub struct HeldAddress {
     /// The network, if each host creates its own and allocates the addresses there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub each_host: Option<NodeLocalNetwork>,
+    /// A requested IPv6 address that is paired with no IPv4 address. It replaces the counterpart of `addr`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub addr6: Option<Ipv6Addr>,
 }
 
 /// All allocated addresses of a node's standalone containers.

@@ -249,6 +249,9 @@ pub struct OverlayEndpoint {
     /// Additional names of a standalone container. Empty for tasks.
     #[serde(default)]
     pub aliases: Vec<String>,
+    /// See [`HeldAddress::addr6`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub addr6: Option<Ipv6Addr>,
 }
 
 /// A service on an overlay network.

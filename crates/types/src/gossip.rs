@@ -159,6 +159,7 @@ mod tests {
             task_name: format!("web.{node}"),
             container: None,
             aliases: Vec::new(),
+            addr6: None,
         };
         let service =
             ServiceView { name: "web".into(), aliases: Vec::new(), vip: None, backends: [A, B].into(), ports: Vec::new() };

@@ -371,6 +371,12 @@ impl Pairing {
         })
     }
 
+    /// True for a host address of the IPv6 subnet that corresponds to no IPv4 address. It is never allocated automatically.
+    #[must_use]
+    pub fn is_unpaired(&self, addr: Ipv6Addr) -> bool {
+        self.v6.subnet.contains(addr) && self.offset6(addr) != 0 && self.to_v4(addr).is_none()
+    }
+
     /// Returns the IPv4 address that corresponds to an IPv6 address. `None` if there is none.
     #[must_use]
     pub fn to_v4(&self, addr: Ipv6Addr) -> Option<Ipv4Addr> {

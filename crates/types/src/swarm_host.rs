@@ -1,10 +1,12 @@
 //! Containers of the swarm socket. Each is the only task of a hidden job, which lasts until the container is removed.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use crate::container::TASK_LABEL;
 use crate::object::{Service, Task};
-use crate::spec::{Labels, Resources, ServiceSpec};
+use crate::spec::{Labels, PortConfig, Resources, ServiceSpec};
 use crate::{ServiceId, TaskId};
 
 /// Start of the stored name of a container's job. Users cannot give a service a name with a dot.
@@ -13,6 +15,10 @@ const CONTAINER: &str = "container.";
 const CARRIER: &str = "container..";
 /// Label of the volumes and networks that were created through a swarm socket.
 pub const OWNER_LABEL: &str = "com.skep.swarm-host";
+/// Name of the overlay network that clients know as `bridge`. Only networks with [`OWNER_LABEL`] can have a dot in their name.
+pub const DEFAULT_NETWORK: &str = "swarm-socket.bridge";
+/// Time for which a node that is down keeps its containers. Calls on them wait that long, and clients give up after about a minute.
+pub const NODE_GRACE: Duration = Duration::from_secs(30);
 /// Name of the socket as an owner of images.
 pub const IMAGE_OWNER: &str = "swarm-socket";
 /// Attribute of the event of an image, with the name of its owner. Those of the administrator have none.
@@ -29,6 +35,9 @@ pub enum JobChange {
     Publish {
         /// Jobs of stopped containers, which give up their ports.
         stopped: Vec<ServiceId>,
+        /// The ports of the spec with new choices from their ranges. Empty if the spec stays.
+        #[serde(default)]
+        ports: Vec<PortConfig>,
     },
     /// Change the reservations.
     Reserve(Resources),

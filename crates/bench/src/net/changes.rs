@@ -110,7 +110,7 @@ fn set_overlay_task(plane: &mut DataPlane, n: u32, exists: bool) {
     plane.networks[0] = plane.networks[0].with(|view| {
         set(
             &mut view.endpoints,
-            OverlayEndpoint { addr, node: node(n), task_name, container: None, aliases: Vec::new() },
+            OverlayEndpoint { addr, node: node(n), task_name, container: None, aliases: Vec::new(), addr6: None },
             exists,
         );
         view.services.change(&WEB.to_owned(), |service| set(&mut service.backends, addr, exists));

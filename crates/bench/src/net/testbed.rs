@@ -208,6 +208,7 @@ impl Testbed {
             task_name: format!("web.{}.x", t.0),
             container: None,
             aliases: Vec::new(),
+            addr6: None,
         };
         let at = |task: u8| {
             tasks.iter().filter(move |t| t.0 == task).map(|t| IngressBackend {

@@ -138,6 +138,10 @@ impl TaskEngine for LocalObjects {
         self.0.create(request).await
     }
 
+    async fn resume(&self, container: &str) -> Result<()> {
+        self.0.resume(container).await
+    }
+
     async fn start(&self, container: &str, files: &[Bytes]) -> Result<()> {
         self.0.start_with(container, files).await
     }

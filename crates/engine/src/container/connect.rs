@@ -8,8 +8,9 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use skep_archive::record::overwrite;
 use skep_types::container::NetworkJoin;
+use skep_types::swarm_host::is_swarm_container;
 
-use super::network::{check_default_bridge, endpoint_infos, mode, own_addresses, ports, request_of};
+use super::network::{DEFAULT, check_default_bridge, endpoint_infos, mode, own_addresses, ports, request_of};
 use super::{Container, ContainerRecord, etc};
 use crate::dns::host_dns;
 use crate::error::{Code, EngineError, Result, internal, invalid, not_found};
@@ -128,11 +129,15 @@ impl Engine {
         if network.name == "bridge" {
             check_default_bridge(&join)?;
         }
-        let join = NetworkJoin { network: network.id.clone(), ..join };
-        let request = request_of(&join);
-        put(container, &mut networks, join, &network.name)?;
+        // For containers of the swarm socket, this name can stand for an overlay network.
+        let by_name = network.name == DEFAULT && is_swarm_container(&record.info.id, &record.info.config.labels);
+        let join = NetworkJoin { network: if by_name { &network.name } else { &network.id }.clone(), ..join };
+        put(container, &mut networks, join.clone(), &network.name)?;
         let sandbox = match &record.sandbox {
-            Some(_) if container.is_running() => Some(self.connect_network(&container.id, request).await?),
+            Some(_) if container.is_running() => {
+                let request = self.resolve_network(container, &record, &join).await?;
+                Some(self.connect_network(&container.id, request).await?)
+            }
             _ => None,
         };
         let is_running = sandbox.is_some();

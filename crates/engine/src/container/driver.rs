@@ -158,6 +158,7 @@ impl ContainerDriver {
         let may_start = !is_swarm_container(&record.info.id, &record.info.config.labels);
         if !may_start && self.lifecycle.process() == ProcessState::Absent && self.lifecycle.intent() == Some(Intent::Start) {
             self.change(Request::Stop(Ending::KILL), Vec::new(), oneshot::channel().0);
+            self.container.is_held_back.store(true, Ordering::Relaxed);
         }
         if self.lifecycle.process() != ProcessState::Absent || self.lifecycle.intent().is_some() {
             return None;
@@ -169,6 +170,7 @@ impl ContainerDriver {
             self.change(Request::Start, Vec::new(), result);
             return (!self.engine.has_external_dependency(&self.container).await).then_some(answer);
         } else {
+            self.container.is_held_back.fetch_or(starts_with_daemon(&record), Ordering::Relaxed);
             self.engine.release_addresses(&self.container);
         }
         None
@@ -272,6 +274,7 @@ impl ContainerDriver {
 
     /// Accepts or rejects a request. An accepted one is recorded before anything is done.
     fn change(&mut self, request: Request, files: Vec<Bytes>, result: oneshot::Sender<Result<()>>) {
+        self.container.is_held_back.store(false, Ordering::Relaxed);
         let before = self.lifecycle.clone();
         let accepted = match request {
             _ if self.container.info().state == ContainerState::Dead && !matches!(request, Request::Remove { .. }) => {
@@ -517,6 +520,11 @@ fn starts_with_daemon(record: &ContainerRecord) -> bool {
 }
 
 impl Engine {
+    /// Starts a container of the swarm socket if it would have started with the daemon.
+    pub(crate) async fn resume(self: &Arc<Self>, target: &str) -> Result<()> {
+        if self.find(target)?.is_held_back.swap(false, Ordering::Relaxed) { self.start(target).await } else { Ok(()) }
+    }
+
     /// True if the container needs an overlay network, a volume plugin or another container, which may not be available yet.
     async fn has_external_dependency(&self, container: &Container) -> bool {
         let info = container.info();

@@ -19,7 +19,7 @@ use crate::net::{self, DnsOptions, NetError, NetworkRequest, Sandbox, SandboxReq
 /// Error text for a requested address on a network that has no settings of its own.
 const NO_ADDRESS: &str = "user-specified IP address is supported on user-defined networks only";
 /// The default network of containers.
-pub(super) const DEFAULT: &str = "bridge";
+pub(crate) const DEFAULT: &str = "bridge";
 /// The bridge that gives containers on overlay networks access to the outside. `inspect` does not show it.
 pub(super) const GWBRIDGE: &str = "docker_gwbridge";
 
@@ -172,6 +172,7 @@ pub(crate) fn request_of(join: &NetworkJoin) -> NetworkRequest {
         // The API has checked them.
         links: join.links.iter().filter_map(|text| ContainerLink::parse(text).ok()).collect(),
         reserved: false,
+        is_default: false,
     }
 }
 

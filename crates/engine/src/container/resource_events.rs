@@ -4,7 +4,7 @@ use skep_netplan::state::ChildKind;
 use skep_types::container::ContainerInfo;
 
 use super::ContainerRecord;
-use super::network::{GWBRIDGE, mode};
+use super::network::{DEFAULT, GWBRIDGE, mode};
 use crate::Engine;
 use crate::net::SandboxEndpoint;
 
@@ -56,7 +56,7 @@ fn driver(endpoint: &SandboxEndpoint) -> &'static str {
     match endpoint.share {
         Some((_, ChildKind::Macvlan(_))) => "macvlan",
         Some((_, ChildKind::Ipvlan(..))) => "ipvlan",
-        None if endpoint.is_overlay() => "overlay",
+        None if endpoint.is_overlay() && endpoint.network_name != DEFAULT => "overlay",
         None => "bridge",
     }
 }

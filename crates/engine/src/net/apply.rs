@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use skep_host_api::net::{FoundObjects, KernelError};
 use skep_netplan::drift::{Difference, unlearn};
-use skep_netplan::facts::{EndpointNetwork, Facts};
+use skep_netplan::facts::Facts;
 use skep_netplan::instance::is_daemon_link;
 use skep_netplan::state::{LinkKind, TunnelPeer};
 use skep_netplan::{NetnsState, NetworkStep, Ns, absorb, diff};
@@ -76,12 +76,11 @@ impl Core {
         if picked(&Ns::Host) {
             desired.insert(Ns::Host, planner.host(facts));
         }
-        let endpoints = facts.containers.iter().flat_map(|c| &c.endpoints);
-        for id in endpoints.filter_map(|e| if let EndpointNetwork::Overlay(id) = &e.attach { Some(id) } else { None }) {
-            let ns = Ns::of_overlay(id);
+        for view in facts.member.iter().flat_map(|member| &member.plane.networks) {
+            let id = view.id.to_string();
+            let ns = Ns::of_overlay(&id);
             if picked(&ns)
-                && !desired.contains_key(&ns)
-                && let Some(state) = planner.overlay(facts, id)
+                && let Some(state) = planner.overlay(facts, &id)
             {
                 desired.insert(ns, state);
             }

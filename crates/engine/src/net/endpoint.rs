@@ -7,9 +7,10 @@ use skep_netplan::Mac;
 use skep_netplan::version::IpVersion;
 use skep_types::dataplane::OverlayView;
 use skep_types::net::Subnet;
+use skep_types::swarm_host::DEFAULT_NETWORK;
 use skep_types::{IpNet, Ipv4Net, Ipv6Net};
 
-use super::core::{Core, GWBRIDGE, new_id};
+use super::core::{BRIDGE, Core, GWBRIDGE, new_id};
 use super::options::{self, InterfaceOptions};
 use super::{LocalNetwork, NetError, NetworkRequest, SandboxEndpoint, SandboxRequest, ipam};
 
@@ -80,15 +81,18 @@ impl Core {
         let mut endpoint = self.interface(request, requested, others, "eth")?;
         endpoint.mtu = member.overlay_mtu(view);
         endpoint.network_id = view.id.to_string();
-        endpoint.network_name.clone_from(&view.name);
+        endpoint.network_name = if requested.is_default { BRIDGE } else { &view.name }.to_owned();
         (endpoint.address, endpoint.prefix) = (Some(address), subnet.prefix);
         endpoint.mac = requested.mac.unwrap_or_else(|| Mac::of(address));
-        if !self.by_bridge(&endpoint.network_id) {
+        if view.name != DEFAULT_NETWORK && !self.by_bridge(&endpoint.network_id) {
             endpoint.veth.clear();
         }
         endpoint.gateway = Some(subnet.addr);
         let pairing = if self.ipv6 && !request.no_ipv6 && !disables_ipv6(&endpoint) { member.pairing(view) } else { None };
-        endpoint.net6 = pairing.and_then(|p| Some(Ipv6Net::new(p.to_v6(address)?, p.v6.subnet.prefix)));
+        endpoint.net6 = pairing.and_then(|p| {
+            let six = requested.address6.filter(|six| p.is_unpaired(*six)).or_else(|| p.to_v6(address))?;
+            Some(Ipv6Net::new(six, p.v6.subnet.prefix))
+        });
         endpoint.gateway6 = pairing.map(|p| p.v6.gateway);
         if let Some(other) = requested.address6.filter(|a| endpoint.net6.is_none_or(|n| n.addr != *a)) {
             return Err(NetError::OutsideSubnet(other.into()));

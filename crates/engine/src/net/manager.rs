@@ -52,6 +52,8 @@ pub struct NetworkManager {
     host_gateways: Vec<IpAddr>,
     /// True if the default bridge exists.
     default_bridge: bool,
+    /// True if containers on the default bridge may reach each other (`--icc`).
+    icc: bool,
     /// Default options of new networks by driver.
     network_options: BTreeMap<String, BTreeMap<String, String>>,
 }
@@ -72,6 +74,7 @@ impl NetworkManager {
     pub async fn open(host: Arc<dyn NetHost>, config: NetConfig, alive: Vec<Sandbox>) -> Result<Self, NetError> {
         let runtime = tokio::runtime::Handle::current();
         let (shared, default_bridge) = (host.clone(), config.default_bridge);
+        let icc = config.icc;
         let network_options = config.network_options.clone();
         let open = move || {
             let core = Core::open(shared, config, alive, runtime)?;
@@ -109,6 +112,7 @@ impl NetworkManager {
             repairs,
             host_gateways,
             default_bridge,
+            icc,
             network_options,
         })
     }
@@ -135,6 +139,12 @@ impl NetworkManager {
     #[must_use]
     pub fn has_default_bridge(&self) -> bool {
         self.default_bridge
+    }
+
+    /// True if containers on the default bridge may reach each other.
+    #[must_use]
+    pub fn has_icc(&self) -> bool {
+        self.icc
     }
 
     /// Returns the daemon's default options for new networks with this driver.

@@ -109,11 +109,12 @@ impl Core {
     /// Leaves the links of a container on this host's bridges to the kernel. Their names must not be needed again.
     pub(super) fn abandon_links(&mut self, id: &str) {
         let Some(sandbox) = self.sandboxes.get(id) else { return };
-        let Some(applied) = self.applied.get_mut(&Ns::Host) else { return };
-        for endpoint in sandbox.endpoints.iter().filter(|e| !e.bridge.is_empty()) {
+        for endpoint in &sandbox.endpoints {
+            let ns = if endpoint.is_overlay() { Ns::of_overlay(&endpoint.network_id) } else { Ns::Host };
+            let Some(applied) = self.applied.get_mut(&ns) else { continue };
             let is_veth = applied.links.get(&endpoint.veth).is_some_and(|link| matches!(link.kind, LinkKind::Veth { .. }));
             // After an error, the link is deleted like any other.
-            if is_veth && self.host.abandon_link(&Ns::Host, &endpoint.veth).is_ok() {
+            if is_veth && self.host.abandon_link(&ns, &endpoint.veth).is_ok() {
                 absorb(applied, &NetworkStep::Forget(endpoint.veth.clone()));
             }
         }

@@ -216,7 +216,7 @@ pub struct NetworkRequest {
     /// Aliases on this network.
     #[serde(default)]
     pub aliases: Vec<String>,
-    /// Requested IPv6 address. On an overlay network, it is derived from the IPv4 address.
+    /// Requested IPv6 address. On an overlay network, it must be the counterpart of the IPv4 address, or of none.
     #[serde(default)]
     pub address6: Option<Ipv6Addr>,
     /// Requested MAC address. `None` derives it from the IPv4 address, as is required on an overlay network.
@@ -237,6 +237,9 @@ pub struct NetworkRequest {
     /// True if the network's IPAM plugin has reserved the addresses.
     #[serde(default)]
     pub reserved: bool,
+    /// True if an overlay network takes the place of the default bridge, with its name.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_default: bool,
 }
 
 /// DNS settings of a container.

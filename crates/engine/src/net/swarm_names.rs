@@ -1,7 +1,7 @@
 //! The DNS records of the services and endpoints on an overlay network. A changed task or service changes only its own records.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 use skep_types::dataplane::{OverlayEndpoint, OverlayView, ServiceView};
@@ -83,13 +83,14 @@ impl SwarmNames {
         self.reserved.contains(&name.to_ascii_lowercase())
     }
 
-    /// Returns an address in each family that the network has.
-    fn both(&self, addr: Ipv4Addr) -> impl Iterator<Item = IpAddr> + use<> {
-        [IpAddr::from(addr)].into_iter().chain(self.pairing.and_then(|pairing| pairing.to_v6(addr)).map(IpAddr::from))
+    /// Returns an address in each family that the network has. `own6` replaces the counterpart of the IPv4 address.
+    fn both(&self, addr: Ipv4Addr, own6: Option<Ipv6Addr>) -> impl Iterator<Item = IpAddr> + use<> {
+        let six = self.pairing.and_then(|pairing| own6.or_else(|| pairing.to_v6(addr)));
+        [IpAddr::from(addr)].into_iter().chain(six.map(IpAddr::from))
     }
 
     fn add_service(&mut self, service: &ServiceView) {
-        let vips: Vec<IpAddr> = service.vip.into_iter().flat_map(|vip| self.both(vip)).collect();
+        let vips: Vec<IpAddr> = service.vip.into_iter().flat_map(|vip| self.both(vip, None)).collect();
         for name in names_of(service) {
             self.records.add(name, vips.iter().copied());
         }
@@ -113,16 +114,16 @@ impl SwarmNames {
         for (name, _) in named_ports(service) {
             self.records.services.remove(&name);
         }
-        for vip in service.vip.map(|vip| self.both(vip)).into_iter().flatten() {
+        for vip in service.vip.map(|vip| self.both(vip, None)).into_iter().flatten() {
             self.records.reverse.remove(&vip);
         }
     }
 
     fn set_backend(&mut self, service: &ServiceView, addr: Ipv4Addr, is_present: bool) {
         for name in names_of(service) {
-            self.set_name(&format!("tasks.{name}"), addr, is_present);
+            self.set_name(&format!("tasks.{name}"), self.both(addr, None), is_present);
             if service.vip.is_none() {
-                self.set_name(name, addr, is_present);
+                self.set_name(name, self.both(addr, None), is_present);
             }
         }
         for (name, port) in named_ports(service) {
@@ -144,10 +145,10 @@ impl SwarmNames {
             if self.is_reserved(name) {
                 self.contested.insert(name.to_ascii_lowercase());
             } else {
-                self.set_name(name, endpoint.addr, is_present);
+                self.set_name(name, self.both(endpoint.addr, endpoint.addr6), is_present);
             }
         }
-        for addr in self.both(endpoint.addr) {
+        for addr in self.both(endpoint.addr, endpoint.addr6) {
             if is_present {
                 self.records.reverse.insert(addr, endpoint.task_name.clone());
             } else {
@@ -156,8 +157,7 @@ impl SwarmNames {
         }
     }
 
-    fn set_name(&mut self, name: &str, addr: Ipv4Addr, is_present: bool) {
-        let addresses = self.both(addr);
+    fn set_name(&mut self, name: &str, addresses: impl Iterator<Item = IpAddr>, is_present: bool) {
         if is_present {
             self.records.add(name, addresses);
             return;
@@ -190,6 +190,7 @@ mod tests {
             task_name: format!("t{owner}"),
             container: None,
             aliases: vec!["Shared".to_owned()],
+            addr6: None,
         };
         let service = |n: u8| ServiceView {
             name: format!("s{n}"),

@@ -104,6 +104,7 @@ fn plane(own: u8, tasks: &[(u8, u8)], backends: &[u8]) -> DataPlane {
                     task_name: format!("web.{}.x", t.0),
                     container: None,
                     aliases: Vec::new(),
+                    addr6: None,
                 })
                 .collect(),
             services: [ServiceView {

@@ -25,7 +25,7 @@ pub(super) async fn change(shared: &Shared, id: ServiceId, change: &JobChange) -
             JobChange::Create(_) if store.service(id).is_some() => Vec::new(),
             JobChange::Create(spec) => create(store, Service::new(id, job_spec(store, spec, shared.clock.random())?, now))?,
             JobChange::Rename(name) => rename(store, job()?, name)?,
-            JobChange::Publish { stopped } => publish(store, job()?, stopped, now)?,
+            JobChange::Publish { stopped, ports } => publish(store, job()?, stopped, ports, now)?,
             JobChange::Reserve(resources) => reserve(store, job()?, resources)?,
         };
         let written = ops.iter().filter_map(|op| match op {
@@ -92,7 +92,16 @@ fn rename(store: &Store, mut job: Service, name: &str) -> Result<Vec<Op>, Contro
     Ok(vec![Op::PutService(Box::new(job))])
 }
 
-fn publish(store: &Store, mut job: Service, stopped: &[ServiceId], now: Time) -> Result<Vec<Op>, ControlError> {
+fn publish(
+    store: &Store,
+    mut job: Service,
+    stopped: &[ServiceId],
+    ports: &[PortConfig],
+    now: Time,
+) -> Result<Vec<Op>, ControlError> {
+    if !ports.is_empty() {
+        job.spec.endpoint.ports = ports.to_vec();
+    }
     let failed = |why: String| ControlError::new(Code::Internal, format!("failed to set up container networking: {why}"));
     let others = stopped.iter().filter_map(|id| store.service(*id)).filter(|other| other.is_hidden());
     let mut ops: Vec<Op> = others.map(|other| unpublished(Service::clone(other))).collect();

@@ -73,9 +73,9 @@ fn check_more(first: Ipv4Net, spec: &NetworkSpec) -> Result<(), ControlError> {
     Ok(())
 }
 
-/// Clients of the swarm socket expect the rules of one host, where names may be long and contain dots.
+/// Clients of the swarm socket expect the rules of one host, where names may be long and contain any printable character.
 fn check_name(spec: &NetworkSpec) -> Result<(), ControlError> {
-    let is_host_name = skep_types::names::is_valid(&spec.name) && spec.name.len() <= MAX_HOST_NAME;
+    let is_host_name = !spec.name.contains(char::is_control) && spec.name.len() <= MAX_HOST_NAME;
     if is_host_name && spec.labels.contains_key(OWNER_LABEL) { Ok(()) } else { validate::name(&spec.name) }
 }
 

@@ -1,12 +1,15 @@
 //! Connects containers outside of services to overlay networks. The leader allocates their addresses and stores them in
 //! the node object. Addresses in use are never allocated, and outdated lists are ignored.
 
-use std::net::Ipv4Addr;
+use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 use skep_plan::allocate;
 use skep_state::{ObjectKey, Op, Store, Transaction};
-use skep_types::attach::{AttachmentRequest, AttachmentRequests, AttachmentResponse, HeldAddress, HeldAddresses};
+use skep_types::attach::{
+    AttachmentRequest, AttachmentRequests, AttachmentResponse, HeldAddress, HeldAddresses, OWN_IPV6_FORMAT,
+};
 use skep_types::control::{Code, ControlError, NodeLocalNetwork};
 use skep_types::object::{Network, Node};
 use skep_types::{Ipv4Net, NodeId, Time};
@@ -80,6 +83,7 @@ fn decide(store: &Store, old: &Arc<Node>, list: &AttachmentRequests, now: Time) 
     let mut work = store.clone();
     let mut reads = vec![(ObjectKey::Node(old.id), store.version(ObjectKey::Node(old.id)))];
     let mut given = Vec::with_capacity(list.desired.len());
+    let mut rewritten = BTreeSet::new();
     for (desired, kept) in list.desired.iter().zip(kept) {
         given.push(match kept {
             Some(held) => Ok(held),
@@ -89,11 +93,15 @@ fn decide(store: &Store, old: &Arc<Node>, list: &AttachmentRequests, now: Time) 
                 None => admit(&mut work, &mut node, desired, now).inspect(|held| {
                     let network = ObjectKey::Network(held.network);
                     reads.push((network, store.version(network)));
+                    rewritten.extend(held.addr6.map(|_| held.network));
                 }),
             },
         });
     }
-    (reads, vec![Op::PutNode(Box::new(node))], AttachmentResponse::Given { number: list.number, given })
+    // The tables have no index of IPv6 addresses. A new version of the network rejects a concurrent request for the same one.
+    let networks = rewritten.into_iter().filter_map(|id| store.network(id));
+    let ops = networks.map(|network| Op::PutNetwork(Box::new(Network::clone(network)))).chain([Op::PutNode(Box::new(node))]);
+    (reads, ops.collect(), AttachmentResponse::Given { number: list.number, given })
 }
 
 /// Returns the existing attachment of a container if it meets the request.
@@ -102,6 +110,9 @@ fn kept(store: &Store, held: &HeldAddresses, desired: &AttachmentRequest) -> Opt
     let same = |h: &&HeldAddress| h.container == desired.container && h.network == network.id;
     let requested_ipv4 = requested_ipv4(&network, desired).ok()?;
     let held = held.held.iter().find(same).filter(|h| requested_ipv4.is_none_or(|a| a == h.addr.addr))?;
+    if desired.addr6.is_some() && held.addr6 != unpaired_ipv6(&network, desired) {
+        return None;
+    }
     check(desired).ok()?;
     Some(HeldAddress { names: desired.names.clone(), ..held.clone() })
 }
@@ -137,8 +148,9 @@ fn admit(work: &mut Store, node: &mut Node, desired: &AttachmentRequest, now: Ti
         Some(addr) => check_address(work, &network, addr)?,
         None => free(&network)?,
     };
+    let addr6 = unpaired_ipv6(&network, desired).map(|six| check_unpaired(work, &network, six)).transpose()?;
     let (container, names) = (desired.container.clone(), desired.names.clone());
-    let held = HeldAddress { container, network: network.id, addr, names, each_host };
+    let held = HeldAddress { container, network: network.id, addr, names, each_host, addr6 };
     node.attached.held.push(held.clone());
     stage(work, node, now)?;
     Ok(held)
@@ -148,7 +160,26 @@ fn stage(work: &mut Store, node: &Node, now: Time) -> Result<(), ControlError> {
     work.stage(&Op::PutNode(Box::new(node.clone())), now).map_err(|e| failed(Code::FailedPrecondition, e))
 }
 
-/// Returns the requested IPv4 address. A requested IPv6 address implies the IPv4 address that it is paired with.
+fn unpaired_ipv6(network: &Network, desired: &AttachmentRequest) -> Option<Ipv6Addr> {
+    desired.addr6.filter(|six| network.pairing().is_some_and(|pairing| pairing.is_unpaired(*six)))
+}
+
+fn check_unpaired(store: &Store, network: &Network, six: Ipv6Addr) -> Result<Ipv6Addr, ControlError> {
+    if let Some(old) = store.nodes().find(|node| node.description.form < OWN_IPV6_FORMAT) {
+        let text =
+            format!("IPv6 address {six} has no matching IPv4 address in {}: upgrade node {} first", network.subnet, old.name());
+        return Err(failed(Code::FailedPrecondition, text));
+    }
+    if store.attached(network.id).any(|(_, held)| held.addr6 == Some(six)) {
+        return Err(failed(
+            Code::FailedPrecondition,
+            format!("address already in use: {six} on network {}", network.spec.name),
+        ));
+    }
+    Ok(six)
+}
+
+/// Returns the requested IPv4 address. A requested IPv6 address implies the IPv4 address that it is paired with, if there is one.
 fn requested_ipv4(network: &Network, desired: &AttachmentRequest) -> Result<Option<Ipv4Addr>, ControlError> {
     if network.spec.each_host.is_some() {
         // The first request contains the address that the host will give to the container.
@@ -156,17 +187,11 @@ fn requested_ipv4(network: &Network, desired: &AttachmentRequest) -> Result<Opti
     }
     let Some(six) = desired.addr6 else { return Ok(desired.addr) };
     let refused = |text: String| failed(Code::InvalidArgument, text);
-    let Some(pairing) = network.pairing() else {
-        return Err(refused(format!("no configured subnet contains IP address {six}")));
-    };
-    let four = pairing.to_v4(six).ok_or_else(|| {
-        let last = pairing.to_v6(network.subnet.broadcast());
-        let last = last.map(|a| a.to_string()).unwrap_or_default();
-        refused(format!(
-            "IPv6 address {six} has no matching IPv4 address in {}: the last one that has is {last}",
-            network.subnet
-        ))
-    })?;
+    if unpaired_ipv6(network, desired).is_some() {
+        return Ok(desired.addr);
+    }
+    let four = network.pairing().and_then(|pairing| pairing.to_v4(six));
+    let four = four.ok_or_else(|| refused(format!("no configured subnet contains IP address {six}")))?;
     match desired.addr.filter(|a| *a != four) {
         Some(other) => Err(refused(format!("IPv6 address {six} is paired with {four} on this network, not with {other}"))),
         None => Ok(Some(four)),

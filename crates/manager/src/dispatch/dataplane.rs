@@ -144,7 +144,7 @@ fn named_ports(s: &Service) -> Vec<(String, Protocol, u16)> {
 
 pub(super) fn task_endpoint(t: &Task, node: NodeId, addr: Ipv4Addr) -> OverlayEndpoint {
     let container = t.status.container.as_ref().map(|c| short(&c.id));
-    OverlayEndpoint { addr, node, task_name: t.container_name(), container, aliases: Vec::new() }
+    OverlayEndpoint { addr, node, task_name: t.container_name(), container, aliases: Vec::new(), addr6: None }
 }
 
 /// True if the node is down, and has not announced that its containers keep running.
@@ -162,6 +162,7 @@ pub(super) fn held_endpoint(node: &Node, held: &HeldAddress) -> OverlayEndpoint 
         task_name: names.first().cloned().unwrap_or_default(),
         aliases: names.iter().skip(1).cloned().collect(),
         container: Some(id),
+        addr6: held.addr6,
     }
 }
 

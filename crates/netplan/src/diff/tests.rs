@@ -103,6 +103,7 @@ pub(crate) fn facts(g: &mut Gen) -> Facts {
                     task_name: format!("t{t}"),
                     container: None,
                     aliases: Vec::new(),
+                    addr6: None,
                 })
                 .collect(),
             services: [ServiceView {

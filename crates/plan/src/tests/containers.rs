@@ -31,7 +31,7 @@ fn consecutive_containers_use_all_nodes_and_leave_nothing() {
 fn container_survives_a_drain_and_a_restart_but_is_never_replaced() {
     let mut bed = Testbed::new(3);
     let task = container(&mut bed, 1);
-    let (node, later) = (task.node.unwrap().0, bed.now.after(std::time::Duration::from_secs(30)));
+    let (node, later) = (task.node.unwrap().0, bed.now.after(std::time::Duration::from_secs(60)));
     bed.node(node, |node| node.spec.availability = skep_types::spec::Availability::Drain);
     bed.settle();
     bed.node(node, |node| (node.state, node.replace_at) = (NodeState::Down, Some(later)));
@@ -45,6 +45,23 @@ fn container_survives_a_drain_and_a_restart_but_is_never_replaced() {
     bed.node(node, |node| (node.state, node.replace_at) = (NodeState::Ready, None));
     bed.settle();
     assert_eq!(bed.store.tasks().count(), 0);
+}
+
+#[test]
+fn container_outlives_a_short_loss_of_its_node() {
+    let mut bed = Testbed::new(3);
+    let task = container(&mut bed, 1);
+    let grace = skep_types::swarm_host::NODE_GRACE;
+    for state in [NodeState::Down, NodeState::Ready, NodeState::Down] {
+        bed.node(task.node.unwrap().0, |node| node.state = state);
+        bed.settle();
+        bed.now = bed.now.after(grace * 3 / 4);
+        bed.settle();
+        assert_eq!(bed.store.tasks().collect::<Vec<_>>(), [&task]);
+    }
+    bed.now = bed.now.after(grace / 2);
+    bed.settle();
+    assert_eq!(bed.store.services().count(), 0);
 }
 
 #[test]

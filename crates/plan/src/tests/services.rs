@@ -211,8 +211,14 @@ fn attached_addresses_are_released_after_node_was_down_for_a_day() {
     let network = Network { id: NetworkId(70), meta, spec, subnet, gateway: "10.7.0.1".parse().unwrap(), vni: 4100, v6: None };
     w.write(vec![Op::PutNetwork(Box::new(network))]);
     let addr = "10.7.0.2/24".parse().unwrap();
-    let held =
-        HeldAddress { container: "c".repeat(64), network: NetworkId(70), addr, names: vec!["c".into()], each_host: None };
+    let held = HeldAddress {
+        container: "c".repeat(64),
+        network: NetworkId(70),
+        addr,
+        names: vec!["c".into()],
+        each_host: None,
+        addr6: None,
+    };
     w.node(2, |n| {
         n.state = NodeState::Down;
         n.attached = HeldAddresses { number: 3, held: vec![held] };

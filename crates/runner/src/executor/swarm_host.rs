@@ -62,6 +62,14 @@ impl TaskRunner {
         answered.await.map_err(|_| ControlError::new(Code::Conflict, "the container was removed during its creation"))?
     }
 
+    /// Applies the restart policy of a container after a start of the daemon. A manager must have confirmed that its job exists.
+    ///
+    /// # Errors
+    /// Returns the error of the start.
+    pub async fn resume(&self, container: &str) -> Result<(), ControlError> {
+        self.engine.resume(container).await
+    }
+
     /// Waits until this host has applied a data plane that meets a condition.
     pub async fn wait_for_plane(&self, is_met: impl Fn(&DataPlane) -> bool) {
         let mut applied = self.networks.subscribe();

@@ -116,6 +116,9 @@ impl TaskEngine for Host {
         phase.send_modify(|phase| phase.state = ContainerState::Running);
         Ok(())
     }
+    async fn resume(&self, _: &str) -> ApiResult<()> {
+        Ok(())
+    }
     async fn stop(&self, container: &str, _: i64) -> ApiResult<()> {
         if self.containers.lock().unwrap().contains_key(container) { Ok(()) } else { Err(missing()) }
     }

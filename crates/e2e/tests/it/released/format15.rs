@@ -56,7 +56,11 @@ fn check_swarm_socket(host: &Released) {
         lost(&serde_json::from_str(&new).expect("JSON"), old, "", &mut differences);
         assert!(differences.is_empty(), "{route}: {differences:#?}");
     };
-    compare("/networks/{}", &read("network"));
+    // The socket shows a gateway that answers, which is that of the host's bridge.
+    let mut network = read("network");
+    let bridge = wait("the bridge", || get(&host.bed.host(HOST).socket(&host.bed.playground.place), "/networks/bridge"));
+    network["IPAM"]["Config"][0]["Gateway"] = bridge["IPAM"]["Config"][0]["Gateway"].clone();
+    compare("/networks/{}", &network);
     let socket = format!("unix://{}", host.bed.swarm_socket(HOST).display());
     let usage = Run::of(Command::new(binary()).args(["--host", &socket, "system", "df"])).ok();
     assert!(usage.contains("Local Volumes"), "{usage}");

@@ -204,8 +204,8 @@ fn encrypted_dual_stack_network_connects_running_containers() {
     assert_eq!(bed.docker("worker1", &["inspect", "--format", format, "two"]).ok(), "10.79.0.200 fd00:79::c8");
     let taken = m("run -d --network sealed --ip6 fd00:79::c8 busybox:1.28 true");
     assert!(taken.err.contains("address already in use: 10.79.0.200 on network sealed"), "{}", taken.err);
-    let far = m("run -d --network sealed --ip6 fd00:79::1:0 busybox:1.28 true");
-    assert!(far.err.contains("fd00:79::1:0 has no matching IPv4 address in 10.79.0.0/24"), "{}", far.err);
+    let far = m("run -d --network sealed --ip6 fd00:80::1 busybox:1.28 true");
+    assert!(far.err.contains("no configured subnet contains IP address fd00:80::1"), "{}", far.err);
     // Packets of full size and packets that need fragmentation, in both directions.
     for (host, from, to) in [("worker1", "two", "one"), ("manager", "one", "other"), ("manager", "one", "fd00:79::c8")] {
         for size in [56, 4000] {

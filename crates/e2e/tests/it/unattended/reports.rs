@@ -66,6 +66,7 @@ fn lost_container_gives_up_its_names_and_is_explained() {
     bed.await_text("manager", count, "found 2");
     bed.power_off("worker1");
     bed.await_text("manager", count, "found 1");
+    sh("skep -H $swarm rm -f second");
     bed.await_text("manager", "skep why second", "Container second was lost with node worker1");
 }
 

@@ -119,15 +119,22 @@ fn requested_ipv6_address_implies_ipv4_address() {
     assert_eq!((texts[0].as_str(), texts[4].as_str()), ("10.0.1.5/29", "10.0.1.4/29"));
     assert!(texts[1].ends_with("address already in use: 10.0.1.5 on network open"), "{}", texts[1]);
     assert!(
-        texts[2].ends_with(
-            "IPv6 address fd00:5::8 has no matching IPv4 address in 10.0.1.0/29: the last one that has is fd00:5::7"
-        ),
+        texts[2].contains("IPv6 address fd00:5::8 has no matching IPv4 address in 10.0.1.0/29: upgrade node"),
         "{}",
         texts[2]
     );
     assert!(texts[3].ends_with("fd00:5::4 is paired with 10.0.1.4 on this network, not with 10.0.1.3"), "{}", texts[3]);
     // Repeating the request returns the existing attachment.
     assert_eq!(ask(&mut s, NODE, 2, all)[0].as_deref(), Ok("10.0.1.5/29"));
+
+    let mut upgraded: Vec<Node> = s.nodes().map(|node| Node::clone(node)).collect();
+    upgraded.iter_mut().for_each(|node| node.description.form = OWN_IPV6_FORMAT);
+    write(&mut s, upgraded.into_iter().map(|node| Op::PutNode(Box::new(node))).collect());
+    for number in [3, 4] {
+        assert_eq!(ask(&mut s, NODE, number, vec![both('c', 6, "fd00:5::100")]), [Ok("10.0.1.6/29".into())]);
+    }
+    let taken = ask(&mut s, NodeId(2), 1, vec![at('f', "fd00:5::100")]).remove(0).unwrap_err();
+    assert!(taken.ends_with("address already in use: fd00:5::100 on network open"), "{taken}");
 }
 
 #[test]

@@ -204,7 +204,7 @@ fn edits_need_the_same_format_and_the_same_base() {
     assert_eq!(edits.apply(&versions[0], digest), None);
     assert_eq!(
         (EDITS_FORMAT, digest),
-        (3, 5_410_625_850_891_547_558),
+        (4, 12_554_819_628_618_761_128),
         "another digest needs another format, or mixed swarms reconnect at each change"
     );
 }

@@ -24,6 +24,10 @@ fn docker_and_compose_use_all_nodes() {
     output_continues_after_the_input_ends(socket);
     containers_on_different_nodes_work_together(socket);
     socket.await_no_containers();
+    default_network_spans_the_nodes(socket);
+    ports_of_a_range_are_chosen_at_the_start(socket);
+    ipv6_address_is_free_to_choose(socket);
+    socket.await_no_containers();
     compose_builds_and_replaces_containers(socket, &usr);
     socket.await_no_containers();
 }
@@ -106,6 +110,8 @@ fn containers_on_different_nodes_work_together(socket: Socket<'_>) {
     for name in names {
         await_page(socket, &socket.ok(&format!("port {name} 80")), name);
         socket.await_output(&format!("exec one wget -qO- http://{name}"), name);
+        let gateway = socket.ok(&format!("inspect -f {{{{.NetworkSettings.Networks.app.Gateway}}}} {name}"));
+        socket.await_output(&format!("exec one wget -qO- http://{gateway}:{}", host_port(socket, name)), name);
         reach_container(socket, name);
     }
     for name in names {
@@ -118,6 +124,61 @@ fn containers_on_different_nodes_work_together(socket: Socket<'_>) {
     socket.ok("volume rm one two three");
     renamed_container_is_found(socket);
     socket.ok("network rm app");
+}
+
+fn host_port(socket: Socket<'_>, name: &str) -> String {
+    socket.ok(&format!("port {name} 80")).rsplit(':').next().expect("a port").to_owned()
+}
+
+/// The command of a web server whose page is its host name.
+const SERVER: &str = "busybox -- hostname > /tmp/index.html; exec httpd -f -h /tmp";
+
+fn default_network_spans_the_nodes(socket: Socket<'_>) {
+    let names = ["one", "two", "three"];
+    for name in names {
+        socket.ok(&format!("run -d --name {name} --hostname {name} -p 80 {SERVER}"));
+    }
+    assert_eq!(BTreeSet::from(names.map(|name| socket.host_of(name))), HOSTS.into());
+    socket.ok("network disconnect bridge two");
+    socket.ok("network connect bridge two");
+    let gateway = socket.ok("network inspect -f {{range.IPAM.Config}}{{.Gateway}}{{end}} bridge");
+    for name in names {
+        let address = socket.ok(&format!("inspect -f {{{{.NetworkSettings.Networks.bridge.IPAddress}}}} {name}"));
+        socket.await_output(&format!("exec one wget -qO- http://{address}"), name);
+        socket.await_output(&format!("exec two wget -qO- http://{gateway}:{}", host_port(socket, name)), name);
+        assert!(socket.ok("network inspect bridge").contains(&address));
+    }
+    assert_eq!(socket.ok("run --rm --link three:site busybox wget -qO- http://site"), "three");
+    assert_eq!(socket.ok("network ls --format {{.Name}}"), "bridge\nhost\nnone");
+    socket.run("network rm bridge").fails("pre-defined");
+    socket.run("network create swarm-socket.bridge").fails("predefined");
+    socket.ok("rm -f one two three");
+}
+
+fn ports_of_a_range_are_chosen_at_the_start(socket: Socket<'_>) {
+    for name in ["one", "two", "three"] {
+        socket.ok(&format!("create --name {name} --hostname {name} -p 5100-5101:80 {SERVER}"));
+    }
+    socket.ok("start one two");
+    assert_eq!([host_port(socket, "one"), host_port(socket, "two")], ["5100", "5101"]);
+    socket.run("start three").fails("port is already allocated");
+    socket.ok("stop -t 0 two");
+    socket.ok("start three");
+    await_page(socket, "5101", "three");
+    socket.ok("rm -f one two three");
+}
+
+fn ipv6_address_is_free_to_choose(socket: Socket<'_>) {
+    socket.ok("network create --ipv6 --subnet fd00:6::/64 six+(any)name");
+    socket.ok(&format!("run -d --name far --hostname far --network six+(any)name --ip6 fd00:6::1:0 {SERVER}"));
+    let twin = socket.run("run --rm --network six+(any)name --ip6 fd00:6::1:0 busybox true");
+    assert!(twin.code == 125 && twin.err.contains("address already in use"), "{twin:?}");
+    socket.ok("run -d --name near --network six+(any)name busybox sleep 1000");
+    assert_ne!(socket.host_of("far"), socket.host_of("near"));
+    socket.await_output("exec near wget -qO- http://[fd00:6::1:0]", "far");
+    assert!(socket.ok("exec near nslookup -type=aaaa far.").contains("fd00:6::1:0"));
+    socket.ok("rm -f far near");
+    socket.ok("network rm six+(any)name");
 }
 
 /// Checks the calls that must find the node of a web server whose page is its name.

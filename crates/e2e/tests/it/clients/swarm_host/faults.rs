@@ -45,14 +45,14 @@ fn builds_fill_the_nodes_and_fail_with_their_node() {
 
     let begin = lose_power(&bed, "worker2");
     await_state(&mut jenkins, &lost, "channel closed");
-    for step in &mut steps {
-        assert_ne!(step.await_end(), 0, "{}", step.text());
-    }
     println!("the builds of the lost node ended after {:?}", begin.elapsed());
-    await_state(&mut jenkins, &lost, "removed");
     let next = ["next1", "next2"].map(str::to_owned);
     drive(&mut jenkins, "start", &next, "online");
     println!("the next builds ran after {:?}", begin.elapsed());
+    for step in &mut steps {
+        assert_ne!(step.await_end(), 0, "{}", step.text());
+    }
+    await_state(&mut jenkins, &lost, "removed");
     socket.ok(&format!("run -d --name {} busybox sleep 1000", lost[0]));
 
     returns_without_containers(&bed, "worker2");
@@ -62,6 +62,36 @@ fn builds_fill_the_nodes_and_fail_with_their_node() {
     jenkins.close_input();
     assert_eq!(jenkins.await_end(), 0, "{}", jenkins.text());
     socket.await_no_containers();
+}
+
+#[test]
+fn containers_outlive_a_short_loss_of_their_node() {
+    let Some(bed) = Testbed::swarm_host(2, 1, |_| Vec::new()) else { return };
+    let socket = Socket { bed: &bed, manager: "manager" };
+    let worker = bed.node_id("worker1");
+    bed.d("manager", "node update --availability pause manager").ok();
+    socket.ok("run -d --name job busybox -- until [ -e /done ]; do sleep 0.1; done; exit 5");
+    for name in ["kept", "stopped"] {
+        socket.ok(&format!("run -d --name {name} --restart unless-stopped -v /var/run/docker.sock:/sock busybox sleep 1000"));
+    }
+    socket.ok("stop -t 0 stopped");
+    let mut waiter = socket.spawn("wait job");
+    let process = socket.ok("inspect -f {{.State.Pid}} job");
+
+    bed.cut("worker1");
+    bed.await_node("manager", &worker, "Down Active");
+    let mut inspect = socket.spawn("inspect -f {{.State.Pid}} job");
+    bed.heal("worker1");
+    assert_eq!((inspect.await_end(), inspect.text().trim_end()), (0, process.as_str()));
+    socket.ok("exec -d job touch /done");
+    waiter.await_text("5\n");
+
+    lose_power(&bed, "worker1");
+    bed.await_node("manager", &worker, "Down Active");
+    bed.power_on("worker1");
+    socket.await_output("ps --format {{.Names}}", "kept");
+    assert_eq!(socket.ok("ps -a --format {{.Names}}"), "stopped\nkept\njob");
+    socket.ok("exec kept test -S /sock");
 }
 
 #[test]
@@ -170,7 +200,7 @@ fn streams_of_other_managers_survive_the_leader() {
     for name in &names {
         other.ok(&format!("run -d --restart always --name {name} busybox sleep 1000"));
     }
-    names.retain(|name| dying.host_of(name) != leader);
+    let lost = names.remove(names.iter().position(|name| dying.host_of(name) == leader).expect("one on each host"));
     assert_eq!(names.len(), 2);
     let mut surviving: Vec<Streams> = names.iter().map(|name| Streams::open(other, name)).collect();
     let Streams([mut exec, mut logs]) = Streams::open(dying, names[0]);
@@ -186,6 +216,7 @@ fn streams_of_other_managers_survive_the_leader() {
 
     other.await_output("ps -a --format {{.Names}}", &format!("{}\n{}", names[1], names[0]));
     surviving.iter_mut().for_each(|streams| streams.pass("with the next leader\n"));
+    other.ok(&format!("rm -f {lost}"));
     returns_without_containers(&bed, &leader);
 
     HOSTS.into_iter().filter(|host| *host != other.manager).for_each(|host| bed.power_off(host));

@@ -1,4 +1,4 @@
-// The calls of the Docker executor of GitLab's runner, for jobs with a service: gitlab.js SOCKET IMAGE. Prints `ok` at the end.
+// The calls of the Docker executor of GitLab's runner since 18.8, for jobs with a service: gitlab.js SOCKET IMAGE. Prints `ok` at the end.
 'use strict';
 const assert = require('node:assert');
 const { once } = require('node:events');
@@ -49,25 +49,38 @@ async function volume(prefix, dir, helper, Labels) {
   return bind;
 }
 
-/** Runs a job. Its containers reach the service through a link or, with FF_NETWORK_PER_BUILD, through their own network. */
+/** Waits for the port of a service. This container has none of the job's volumes, so it can run on any node. */
+async function waitFor(service, address, helper, Labels, NetworkMode) {
+  const name = service.id.slice(0, 12);
+  const Cmd = ['sh', '-c', 'for i in $(seq 60); do nc -w 1 $WAIT_FOR_SERVICE_TCP_ADDR 80 </dev/null && exit; sleep 0.5; done; exit 1'];
+  const HostConfig = { ExtraHosts: NetworkMode ? [] : [`${name}:${address}`], NetworkMode, RestartPolicy: { Name: 'no' } };
+  const waiter = await docker.createContainer({ Image: helper, Cmd, Env: [`WAIT_FOR_SERVICE_TCP_ADDR=${name}`], Labels, HostConfig });
+  await waiter.start();
+  assert.strictEqual((await waiter.wait({ condition: 'not-running' })).StatusCode, 0);
+  await waiter.remove({ force: true, v: true });
+}
+
+/** Runs a job. Its containers reach the service at its address on the default network or, with FF_NETWORK_PER_BUILD, through their own network. */
 async function job(slot, [image, helper], hasNetwork) {
   const prefix = `runner-project-1-concurrent-${slot}`;
   const Labels = { 'com.gitlab.gitlab-runner.managed': 'true', 'com.gitlab.gitlab-runner.job.id': `${slot}` };
   const network = hasNetwork && (await docker.createNetwork({ Name: prefix, Labels }));
   const Binds = [await volume(prefix, 'cache', helper, Labels), await volume(prefix, 'builds', helper, Labels)];
-  const create = async (kind, config, Links) => {
+  const create = async (kind, config, ExtraHosts) => {
     const name = `${prefix}-${kind}`;
     await assert.rejects(docker.getContainer(name).remove({ force: true, v: true }), { statusCode: 404 });
-    const HostConfig = { Binds, Links, NetworkMode: network ? prefix : '', RestartPolicy: { Name: 'no' }, LogConfig: { Type: 'json-file' } };
+    const HostConfig = { Binds, ExtraHosts, NetworkMode: network ? prefix : '', RestartPolicy: { Name: 'no' }, LogConfig: { Type: 'json-file' } };
     const EndpointsConfig = network ? { [prefix]: { Aliases: [kind] } } : { default: {} };
     return docker.createContainer({ name, Labels, HostConfig, NetworkingConfig: { EndpointsConfig }, ...config });
   };
   const service = await create('web', { Image: image, Cmd: ['httpd', '-f', '-h', '/builds'] });
   await service.start();
-  const links = network ? [] : [`${service.id}:web`];
+  const { IPAddress } = (await service.inspect()).NetworkSettings.Networks[network ? prefix : 'bridge'];
+  await waitFor(service, IPAddress, helper, Labels, network ? prefix : '');
+  const hosts = network ? [] : [`web:${IPAddress}`];
   const shell = { Cmd: ['sh'], AttachStdin: true, AttachStdout: true, AttachStderr: true, OpenStdin: true, StdinOnce: true };
-  const predefined = await create('predefined', { Image: helper, ...shell }, links);
-  const build = await create('build', { Image: image, ...shell }, links);
+  const predefined = await create('predefined', { Image: helper, ...shell }, hosts);
+  const build = await create('build', { Image: image, ...shell }, hosts);
 
   assert.deepStrictEqual(await stage(predefined, `echo source ${slot} > /builds/index.html`), [0, '']);
   const download = 'for i in $(seq 600); do wget -qO /cache/result http://web 2>/dev/null && exit; sleep 0.1; done; exit 1';
