@@ -16,7 +16,7 @@ use skep_types::host::Progress;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::error::{ApiError, Handled};
+use crate::error::{ApiError, Handled, for_client};
 use crate::fields::JsonFields;
 use crate::json_error;
 use crate::schema::Schema;
@@ -185,7 +185,7 @@ pub(crate) fn json_lines(stream: impl futures_util::Stream<Item = Value> + Send 
 pub(crate) fn progress(receiver: mpsc::Receiver<Progress>) -> Response {
     json_lines(ReceiverStream::new(receiver).map(|p| {
         let mut out = serde_json::Map::new();
-        if let Some(error) = p.error {
+        if let Some(error) = p.error.as_deref().map(for_client) {
             out.insert("errorDetail".to_owned(), serde_json::json!({"message": error}));
             out.insert("error".to_owned(), Value::String(error));
             return Value::Object(out);

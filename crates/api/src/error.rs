@@ -10,6 +10,9 @@ use skep_types::reason::Reason;
 /// Max size in bytes of a text with which the framework rejects a request. The texts have one line.
 const MAX_REJECTION: usize = 64 << 10;
 
+/// The beginning of the number that Rust appends to the error of a system call.
+const OS_ERROR: &str = " (os error ";
+
 /// A [`ControlError`] that is returned to a client.
 #[derive(Debug)]
 pub(crate) struct ApiError(pub(crate) ControlError);
@@ -57,6 +60,26 @@ pub(crate) fn status(code: Code) -> StatusCode {
     }
 }
 
+/// Returns an error text as clients get it. The errors of system calls in it have Go's wording, on which Docker's clients match:
+/// `File exists (os error 17)` becomes `file exists`.
+pub(crate) fn for_client(text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    let mut rest = text;
+    while let Some((before, after)) = rest.split_once(OS_ERROR) {
+        let number = after.split_once(')').and_then(|(number, after)| Some((number.parse().ok()?, after)));
+        let Some((number, after)) = number else { break };
+        let known = std::io::Error::from_raw_os_error(number).to_string();
+        let cause = known.split_once(OS_ERROR).map_or("", |(cause, _)| cause);
+        // A node with another C library may have other words.
+        match before.strip_suffix(cause) {
+            Some(context) => out.extend([context, &cause.to_lowercase()]),
+            None => out.push_str(before),
+        }
+        rest = after;
+    }
+    out + rest
+}
+
 /// Marks an error for a client that does not parse JSON.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PlainText;
@@ -83,7 +106,7 @@ impl IntoResponse for ApiError {
         if status.is_server_error() {
             tracing::warn!(message = %self.0.message, code = ?self.0.code, "request failed");
         }
-        let mut body = json!({"message": self.0.message});
+        let mut body = json!({"message": for_client(&self.0.message)});
         // Docker answers unknown calls with exactly this body.
         if let Some(reason) = self.0.reason().filter(|reason| *reason != Reason::NoSuchCall) {
             body["reason"] = json!(reason);
@@ -101,6 +124,18 @@ mod tests {
         let plain = |text: &str| ApiError::invalid(text).plain().to_owned();
         assert_eq!(plain("rpc error: code = Unavailable desc = node x is not ready"), "node x is not ready");
         assert_eq!(plain("No such container: x"), "No such container: x");
+    }
+
+    #[test]
+    fn errors_of_system_calls_have_the_wording_of_go() {
+        let of = std::io::Error::from_raw_os_error;
+        for (text, expected) in [
+            (format!("mkdir /A: {}; open B: {}.", of(17), of(13)), "mkdir /A: file exists; open B: permission denied."),
+            ("Other Words (os error 5)".to_owned(), "Other Words"),
+            ("a (os error x) (os error ".to_owned(), "a (os error x) (os error "),
+        ] {
+            assert_eq!(for_client(&text), expected);
+        }
     }
 
     #[tokio::test]

@@ -50,6 +50,11 @@ impl Filters {
         self.values(key).next().is_some()
     }
 
+    /// Adds a value to a key.
+    pub(crate) fn add(&mut self, key: &str, value: String) {
+        self.0.entry(key.to_owned()).or_default().insert(value);
+    }
+
     /// Returns the values of a key.
     pub(crate) fn values(&self, key: &str) -> impl Iterator<Item = &str> {
         self.0.get(key).into_iter().flatten().map(String::as_str)

@@ -1,12 +1,15 @@
 //! Query parameters with a single value.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::str::FromStr;
 
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{FromRequestParts, Query};
 use axum::http::Uri;
 use axum::http::request::Parts;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Deserializer};
 
 /// Query parameters as the fields of a struct. If a client repeats a parameter, its first value counts, as in Docker. Handlers that
 /// accept several values of a parameter use [`Query`] with a list of pairs.
@@ -31,6 +34,12 @@ fn without_repetitions(uri: &Uri) -> Uri {
     format!("/?{}", pairs.join("&")).parse().unwrap_or_else(|_| uri.clone())
 }
 
+/// Reads a parameter whose empty value counts as absent, as in Docker.
+pub(crate) fn unless_empty<'de, D: Deserializer<'de>, T: FromStr<Err: Display>>(value: D) -> Result<Option<T>, D::Error> {
+    let text = String::deserialize(value)?;
+    if text.is_empty() { Ok(None) } else { text.parse().map(Some).map_err(serde::de::Error::custom) }
+}
+
 /// Parses a boolean query parameter the way Docker does.
 pub(crate) fn truth(value: Option<&String>) -> bool {
     value.is_some_and(|v| !matches!(v.trim(), "" | "0" | "no" | "false" | "none" | "False" | "FALSE"))
@@ -39,13 +48,13 @@ pub(crate) fn truth(value: Option<&String>) -> bool {
 #[cfg(test)]
 mod tests {
     use axum::http::Request;
-    use serde::Deserialize;
 
     use super::*;
 
     #[derive(Debug, Deserialize)]
     struct Fields {
         all: Option<String>,
+        #[serde(default, deserialize_with = "unless_empty")]
         limit: Option<i64>,
     }
 
@@ -58,6 +67,7 @@ mod tests {
         };
         let text = |text: &str| Some(text.to_owned());
         assert_eq!(read("").await, Ok((None, None)));
+        assert_eq!(read("?limit=").await, Ok((None, None)));
         assert_eq!(read("?all=0&limit=5&all=1&limit=x").await, Ok((text("0"), Some(5))));
         assert_eq!(read("?all=a%26b&other=1&other=2").await, Ok((text("a&b"), None)));
         assert!(read("?limit=x").await.is_err_and(|text| text.contains("invalid digit")));

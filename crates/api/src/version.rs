@@ -11,6 +11,17 @@ pub const MIN_API_VERSION: (u32, u32) = (1, 24);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ApiVersion(pub(crate) u32, pub(crate) u32);
 
+impl ApiVersion {
+    /// Returns the media type of a process's output. Before version 1.42, output with frames has the type of raw output.
+    pub(crate) fn stream_type(self, is_raw: bool) -> &'static str {
+        if is_raw || self < Self(1, 42) {
+            "application/vnd.docker.raw-stream"
+        } else {
+            "application/vnd.docker.multiplexed-stream"
+        }
+    }
+}
+
 /// API version that decides which deprecated fields a response has. Requests without a version get these fields, because
 /// scripts may rely on them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,6 +79,8 @@ mod tests {
         assert_eq!(split("/volumes"), Ok((NEWEST, "/volumes")));
         assert_eq!(FieldsOf::request("/v1.52/info", ApiVersion(1, 52)), FieldsOf(ApiVersion(1, 52)));
         assert_eq!(FieldsOf::request("/info", NEWEST), FieldsOf(ApiVersion(1, 49)));
+        let is_raw = |minor, is_raw| ApiVersion(1, minor).stream_type(is_raw).ends_with("raw-stream");
+        assert_eq!([is_raw(41, false), is_raw(42, false), is_raw(42, true)], [true, false, true]);
         assert!(split("/v1.23/info").expect_err("old").message.contains("too old"));
         assert!(split("/v1.99/info").expect_err("new").message.contains("too new"));
     }

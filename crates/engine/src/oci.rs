@@ -210,17 +210,17 @@ pub fn capabilities(host: &HostConfig) -> Result<Vec<String>> {
     if host.privileged {
         return Ok(ALL_CAPABILITIES.iter().map(|c| (*c).to_owned()).collect());
     }
-    let normal = |name: &str| -> Result<String> {
+    let normal = |field: &str, name: &str| -> Result<String> {
         let upper = name.to_ascii_uppercase();
         let full = if upper == "ALL" || upper.starts_with("CAP_") { upper } else { format!("CAP_{upper}") };
         if full == "ALL" || ALL_CAPABILITIES.contains(&full.as_str()) {
             Ok(full)
         } else {
-            Err(invalid(format!("invalid capability: \"{name}\"")))
+            Err(invalid(format!("invalid {field}: unknown capability: {full:?}")))
         }
     };
-    let add = host.cap_add.iter().map(|c| normal(c)).collect::<Result<Vec<_>>>()?;
-    let drop = host.cap_drop.iter().map(|c| normal(c)).collect::<Result<Vec<_>>>()?;
+    let add = host.cap_add.iter().map(|c| normal("CapAdd", c)).collect::<Result<Vec<_>>>()?;
+    let drop = host.cap_drop.iter().map(|c| normal("CapDrop", c)).collect::<Result<Vec<_>>>()?;
     let all = |list: &[String]| list.iter().any(|c| c == "ALL");
     let mut set: BTreeSet<String> = match (all(&add), all(&drop)) {
         (true, _) => ALL_CAPABILITIES.iter().map(|c| (*c).to_owned()).collect(),

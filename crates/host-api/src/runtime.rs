@@ -57,6 +57,16 @@ pub struct HostFacts {
     pub no_device_filter: Option<String>,
 }
 
+/// Notifications that a cgroup has run out of memory.
+#[async_trait]
+pub trait OomWatch: Send {
+    /// Waits for the next notification.
+    ///
+    /// # Errors
+    /// When the cgroup has been removed.
+    async fn next(&mut self) -> std::io::Result<()>;
+}
+
 /// System calls for containers, except for networking.
 #[async_trait]
 pub trait Runtime: Send + Sync {
@@ -144,6 +154,12 @@ pub trait Runtime: Send + Sync {
     /// # Errors
     /// When the kernel refuses.
     fn freeze(&self, cgroup: &str, frozen: bool) -> std::io::Result<()>;
+
+    /// Begins to watch a cgroup for a lack of memory.
+    ///
+    /// # Errors
+    /// When the cgroup or its memory controller is missing.
+    fn watch_oom(&self, cgroup: &str) -> std::io::Result<Box<dyn OomWatch>>;
 
     /// True if a cgroup is frozen.
     fn is_frozen(&self, cgroup: &str) -> bool;

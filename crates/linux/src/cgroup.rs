@@ -201,11 +201,13 @@ pub(crate) fn clear(path: &str) {
 /// True if the kernel killed a process of the group because of the memory limit.
 #[must_use]
 pub fn oom_killed(path: &str) -> bool {
-    let count = |text: &str| {
-        text.lines().find_map(|l| l.strip_prefix("oom_kill ")).and_then(|n| n.trim().parse::<u64>().ok()).unwrap_or(0)
-    };
     let file = |name: &str| dirs(path).iter().find_map(|d| fs::read_to_string(d.join(name)).ok());
-    file("memory.events").or_else(|| file("memory.oom_control")).is_some_and(|text| count(&text) > 0)
+    file("memory.events").or_else(|| file("memory.oom_control")).is_some_and(|text| oom_kills(&text) > 0)
+}
+
+/// Returns the number of killed processes in the content of `memory.events` or `memory.oom_control`.
+pub(crate) fn oom_kills(text: &str) -> u64 {
+    text.lines().find_map(|l| l.strip_prefix("oom_kill ")).and_then(|n| n.trim().parse().ok()).unwrap_or(0)
 }
 
 /// Returns the names of the groups in `parent`, a top-level group such as `/skep`.

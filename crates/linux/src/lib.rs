@@ -17,6 +17,7 @@ pub mod leftovers;
 mod limits;
 pub mod memory;
 pub mod net;
+mod oom;
 mod peer;
 mod processes;
 pub mod reach;

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use skep_archive::pass::{DiskWrites, Inode};
 use skep_host_api::resources::CgroupLimits;
-use skep_host_api::runtime::{HostFacts, Runtime};
+use skep_host_api::runtime::{HostFacts, OomWatch, Runtime};
 use skep_host_api::shim::Launch;
 use skep_types::file::Bytes;
 use skep_types::metrics::ResourceCounters;
@@ -257,6 +257,10 @@ impl Runtime for LinuxRuntime {
 
     fn direct_files(&self, cgroup: &str) -> Vec<Inode> {
         crate::cgroup::processes(cgroup).into_iter().flat_map(crate::disk_writes::direct_files).collect()
+    }
+
+    fn watch_oom(&self, cgroup: &str) -> std::io::Result<Box<dyn OomWatch>> {
+        crate::oom::watch(cgroup)
     }
 
     fn is_frozen(&self, cgroup: &str) -> bool {

@@ -23,7 +23,7 @@ const MAX_NAMES: usize = 32 << 10;
 /// Start of the description of a problem that concerns every image.
 pub(super) const ALL_IMAGES: &str = "images: ";
 /// Error that would be the same for every other image.
-const FULL: &str = "No space left on device";
+const FULL: &str = "no space left on device";
 /// Max number of an image's tags in one request, so that it stays below [`MAX_NAMES`]: a tag has at most 1.2 KB there.
 const MAX_TAGS: usize = 25;
 
@@ -173,7 +173,7 @@ pub(super) async fn migrate(items: &[&ImportItem], skep: &Inventory, docker: &Do
     }
     for batch in batches(&missing) {
         let Err(failure) = transfer(docker, client, batch).await else { continue };
-        if failure.message.contains(FULL) {
+        if failure.message.to_lowercase().contains(FULL) {
             problems.push(format!("{ALL_IMAGES}{}", failure.message));
             break;
         }

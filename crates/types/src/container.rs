@@ -339,6 +339,9 @@ pub struct CreateContainer {
     /// Read-only bind mounts leave other mounts below their source writable, as before version 1.44 of the API.
     #[serde(default)]
     pub shallow_readonly: bool,
+    /// With cgroup v1, the default is the host's cgroup namespace whatever the daemon's is, as before version 1.41 of the API.
+    #[serde(default)]
+    pub expects_host_cgroupns: bool,
     /// ID of the image, if its name may select another one: for tasks, and for `--platform`.
     #[serde(default)]
     pub image_id: Option<String>,

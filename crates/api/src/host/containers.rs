@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::body::Body;
 use axum::extract::{Path, Request, State};
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use bytes::Bytes;
@@ -29,8 +29,8 @@ use super::inspect_json::{add_old_fields, detail, row};
 use super::{create_checks, create_json, health_json};
 use crate::array_text::ArrayText;
 use crate::body::{JsonBody, no_content};
-use crate::error::{ApiError, Handled, PlainText, status};
-use crate::query::{QueryFields, truth};
+use crate::error::{ApiError, Handled, PlainText, for_client, status};
+use crate::query::{QueryFields, truth, unless_empty};
 use crate::server::hijack::{FrameSource, Hijack, Opening, ProcessStreams, carry, frame};
 use crate::server::websocket;
 use crate::version::ApiVersion;
@@ -39,6 +39,7 @@ use crate::{ApiState, schema, time};
 #[derive(Deserialize)]
 pub(crate) struct ListQuery {
     all: Option<String>,
+    #[serde(default, deserialize_with = "unless_empty")]
     limit: Option<i64>,
     size: Option<String>,
     filters: Option<String>,
@@ -57,6 +58,11 @@ pub(crate) async fn list(
     let mut rows = ArrayText::default();
     for container in matching.take(limit.unwrap_or(usize::MAX)) {
         let mut row = row(container, &images);
+        if version >= ApiVersion(1, 48)
+            && let Some(image) = images.iter().find(|image| image.id == container.image_id)
+        {
+            row["ImageManifestDescriptor"] = platform_descriptor(image);
+        }
         if version >= ApiVersion(1, 52) {
             row["Health"] = health_json::summary(container.health.as_ref());
         }
@@ -115,6 +121,7 @@ pub(crate) async fn create(
     if !has_apparmor && !matches!(request.host.runtime.apparmor.as_str(), "" | "unconfined") {
         warnings.push("AppArmor is not enabled on this host: --security-opt apparmor= has no effect");
     }
+    warnings.extend(create_checks::discarded(&request.host, version));
     warnings.extend(unbound.as_deref());
     let id = app.containers.create(request).await?;
     Ok((StatusCode::CREATED, Json(json!({"Id": id, "Warnings": warnings}))).into_response())
@@ -147,14 +154,36 @@ pub(crate) async fn inspect(
     Ok(Json(out).into_response())
 }
 
-pub(crate) async fn start(State(app): State<ApiState>, Path(id): Path<String>) -> Handled {
+#[derive(Deserialize)]
+pub(crate) struct StartQuery {
+    #[serde(default, deserialize_with = "unless_empty")]
+    checkpoint: Option<String>,
+}
+
+pub(crate) async fn start(
+    State(app): State<ApiState>,
+    Path(id): Path<String>,
+    QueryFields(query): QueryFields<StartQuery>,
+    headers: HeaderMap,
+) -> Handled {
+    // Some clients send `{}` or `null`. Docker takes a longer body for settings.
+    let length = headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
+    if length > Some(7) {
+        let text = "starting container with non-empty request body was deprecated since API v1.22 and removed in v1.24";
+        return Err(ApiError::invalid(text));
+    }
+    if let Some(checkpoint) = query.checkpoint {
+        return Err(ApiError::unbuilt(format!("starting container {id} from the checkpoint {checkpoint}")));
+    }
     app.containers.start(&id).await?;
     Ok(no_content())
 }
 
 #[derive(Deserialize)]
 pub(crate) struct StopQuery {
+    #[serde(default, deserialize_with = "unless_empty")]
     t: Option<i64>,
+    #[serde(default, deserialize_with = "unless_empty")]
     signal: Option<String>,
 }
 
@@ -236,7 +265,7 @@ pub(crate) async fn wait(
     // Send the response headers immediately: clients start the container only after the wait has been registered.
     let stream = futures_util::stream::once(async move {
         let done = waited.await;
-        let error = if done.error.is_empty() { serde_json::Value::Null } else { json!({"Message": done.error}) };
+        let error = if done.error.is_empty() { serde_json::Value::Null } else { json!({"Message": for_client(&done.error)}) };
         let mut answer = json!({"StatusCode": done.code});
         if !error.is_null() {
             answer["Error"] = error;
@@ -277,7 +306,7 @@ pub(crate) async fn attach(
         Ok(response) => response,
         // Clients expect a raw stream, and do not parse JSON.
         Err(failure) => {
-            let mut response = (status(failure.0.code), format!("{}\r\n", failure.0.message)).into_response();
+            let mut response = (status(failure.0.code), format!("{}\r\n", for_client(&failure.0.message))).into_response();
             response.extensions_mut().insert(PlainText);
             response
         }
@@ -402,6 +431,7 @@ pub(crate) fn log_time(text: Option<&String>) -> Handled<Option<String>> {
 
 pub(crate) async fn logs(
     State(app): State<ApiState>,
+    Extension(version): Extension<ApiVersion>,
     Path(id): Path<String>,
     QueryFields(query): QueryFields<LogsQuery>,
 ) -> Handled {
@@ -428,8 +458,7 @@ pub(crate) async fn logs(
         line += &record.line;
         Ok::<_, std::convert::Infallible>(Bytes::from(frame(FrameSource::of(record.stderr), tty, line.as_bytes())))
     });
-    let kind = if tty { "application/vnd.docker.raw-stream" } else { "application/vnd.docker.multiplexed-stream" };
-    Ok(([(header::CONTENT_TYPE, kind)], Body::from_stream(stream)).into_response())
+    Ok(([(header::CONTENT_TYPE, version.stream_type(tty))], Body::from_stream(stream)).into_response())
 }
 
 /// Returns the attributes of a log record in the form `key=value`.

@@ -1,6 +1,8 @@
 //! Checks of new containers for which Docker has its own error texts.
 
-use skep_types::container::{ContainerConfig, HostConfig};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use skep_types::container::{ContainerConfig, HostConfig, NetworkJoin};
 use skep_types::control::Code;
 use skep_types::host::ImageInfo;
 use skep_types::path;
@@ -12,18 +14,79 @@ use crate::fields::JsonFields;
 use crate::version::ApiVersion;
 
 /// Largest user or group ID that Docker accepts.
-const MAX_ID: u64 = (1 << 31) - 1;
+const MAX_ID: i128 = (1 << 31) - 1;
 
 /// Checks the environment and the user.
 pub(crate) fn config(config: &ContainerConfig) -> Handled<()> {
     if let Some(variable) = config.env.iter().find(|e| e.is_empty() || e.starts_with('=')) {
         return Err(ApiError::invalid(format!("invalid environment variable: {variable}")));
     }
-    let is_too_large = |id: &str| id.parse::<u64>().is_ok_and(|id| id > MAX_ID);
-    if config.user.split(':').any(is_too_large) {
+    ids(config.user.split(':'))
+}
+
+/// Checks the range of the users and groups that are given as numbers.
+fn ids<'a>(mut names: impl Iterator<Item = &'a str>) -> Handled<()> {
+    if names.any(|name| name.parse::<i128>().is_ok_and(|id| !(0..=MAX_ID).contains(&id))) {
         return Err(ApiError::invalid(format!("uids and gids must be in range 0-{MAX_ID}")));
     }
     Ok(())
+}
+
+/// Returns Docker's warnings about settings that others make ineffective.
+pub(crate) fn discarded(host: &HostConfig, version: ApiVersion) -> Vec<&'static str> {
+    let mut warnings = Vec::new();
+    if host.network_mode == "host" && !host.ports.is_empty() {
+        warnings.push("Published ports are discarded when using host network mode");
+    }
+    let lacks_driver = |mount: &Mount| mount.kind == MountKind::Volume && mount.volume_driver.is_none();
+    // Older clients print this warning themselves.
+    if version >= ApiVersion(1, 48)
+        && !matches!(host.volume_driver.as_str(), "" | "local")
+        && host.mounts.iter().any(lacks_driver)
+    {
+        warnings.push(
+            "WARNING: the container-wide volume-driver configuration is ignored for volumes specified via 'mount'. Use '--mount \
+             type=volume,volume-driver=...' instead",
+        );
+    }
+    warnings
+}
+
+/// Checks the addresses that a client requests for a container in a network. No network could assign the rejected ones.
+pub(crate) fn endpoint(join: &NetworkJoin) -> Handled<()> {
+    let is_link_local = |address: &&IpAddr| match address {
+        IpAddr::V4(address) => address.is_link_local(),
+        IpAddr::V6(address) => address.is_unicast_link_local(),
+    };
+    let is_ipv6 = |address: &Ipv6Addr| !address.is_unspecified() && address.to_ipv4_mapped().is_none();
+    let fault = if let Some(address) = join.address.filter(Ipv4Addr::is_unspecified) {
+        format!("invalid IPv4 address: {address}")
+    } else if let Some(address) = join.address6.filter(|address| !is_ipv6(address)) {
+        format!("invalid IPv6 address: {address}")
+    } else if let Some(address) = join.link_local.iter().find(|address| !is_link_local(address)) {
+        format!("invalid link-local IP address: {address}")
+    } else {
+        return Ok(());
+    };
+    Err(ApiError::invalid(format!("invalid endpoint settings:\n{fault}")))
+}
+
+/// Checks the entries for `/etc/hosts` and the name servers. The engine would leave out those that it cannot read.
+fn names(host: &HostConfig) -> Handled<()> {
+    // An IPv6 address may name its interface.
+    let is_address = |text: &str| text.split('%').next().is_some_and(|address| address.parse::<IpAddr>().is_ok());
+    for entry in &host.extra_hosts {
+        let Some((_, address)) = entry.split_once(':').filter(|(name, _)| !name.is_empty()) else {
+            return Err(ApiError::invalid(format!("bad format for add-host: {entry:?}")));
+        };
+        if address != "host-gateway" && !is_address(address.trim()) {
+            return Err(ApiError::invalid(format!("invalid IP address in add-host: {address:?}")));
+        }
+    }
+    match host.dns.iter().find(|server| !server.is_empty() && !is_address(server)) {
+        Some(server) => Err(ApiError::invalid(format!("invalid DNS server {server:?}: must be an IP address"))),
+        None => Ok(()),
+    }
 }
 
 /// Returns Docker's warning about published ports without a host port, which clients should send as an empty binding.
@@ -86,11 +149,14 @@ pub(crate) fn reservation(host: &HostConfig, support: &LimitSupport) -> Handled<
     Ok(())
 }
 
-/// Checks the mounts and the network mode.
+/// Checks the mounts, the groups and the settings of the network.
 pub(crate) fn host(host: &HostConfig) -> Handled<()> {
     if matches!(host.network_mode.as_str(), "container" | "container:") {
         return Err(ApiError::invalid("invalid container format container:<name|id>"));
     }
+    names(host)?;
+    // Unlike the user, a further group may have all 32 bits.
+    ids(host.groups.iter().map(String::as_str).filter(|group| group.starts_with('-')))?;
     host.mounts.iter().try_for_each(mount)?;
     for path in host.tmpfs.keys() {
         if !path.starts_with('/') {
@@ -145,6 +211,54 @@ mod tests {
         }
         let error = platform("app", &image, "linux/arm64/v8").expect_err("another architecture").0;
         assert!(error.code == Code::NotFound && error.message.ends_with("the specified platform (linux/arm64)"), "{error}");
+    }
+
+    fn read(body: Value) -> Handled<skep_types::container::CreateContainer> {
+        JsonFields::new(body, &CONTAINER_CREATE).and_then(|body| crate::host::create_json::read(body, crate::version::NEWEST))
+    }
+
+    #[test]
+    fn create_rejects_what_docker_rejects() {
+        let host = |key: &str, value: Value| json!({"HostConfig": {key: value}});
+        let ipam =
+            |key: &str, value: Value| json!({"NetworkingConfig": {"EndpointsConfig": {"n": {"IPAMConfig": {key: value}}}}});
+        for (body, text) in [
+            (host("ExtraHosts", json!(["x=10.0.0.1"])), "bad format for add-host: \"x=10.0.0.1\""),
+            (host("ExtraHosts", json!([":10.0.0.1"])), "bad format for add-host: \":10.0.0.1\""),
+            (host("ExtraHosts", json!(["x:y"])), "invalid IP address in add-host: \"y\""),
+            (host("Dns", json!(["x"])), "invalid DNS server \"x\": must be an IP address"),
+            (host("Memory", json!(-5)), "Minimum memory limit allowed is 6MB"),
+            (
+                host("CpuPeriod", json!(-3)),
+                "CPU cfs period can not be less than 1ms (i.e. 1000) or larger than 1s (i.e. 1000000)",
+            ),
+            (host("CpusetCpus", json!("1-42,,")), "Invalid value 1-42,, for cpuset cpus: invalid format: 1-42,,"),
+            (host("IOMaximumIOps", json!(1)), "invalid option: QoS maximum IOPs configuration is not supported on linux"),
+            (host("Isolation", json!("hyperv")), "invalid isolation (hyperv): linux only supports 'default'"),
+            (host("PortBindings", json!({"80/tcp": [{"HostPort": "5-x"}]})), "invalid port specification: \"5-x\""),
+            (host("GroupAdd", json!(["-1"])), "uids and gids must be in range 0-2147483647"),
+            (json!({"User": "0:-1"}), "uids and gids must be in range 0-2147483647"),
+            (ipam("IPv4Address", json!("0.0.0.0")), "invalid endpoint settings:\ninvalid IPv4 address: 0.0.0.0"),
+            (
+                ipam("IPv6Address", json!("::ffff:10.0.0.1")),
+                "invalid endpoint settings:\ninvalid IPv6 address: ::ffff:10.0.0.1",
+            ),
+            (ipam("LinkLocalIPs", json!(["10.0.0.1"])), "invalid endpoint settings:\ninvalid link-local IP address: 10.0.0.1"),
+        ] {
+            let error = read(body).expect_err(text).0;
+            assert_eq!((error.code, error.message.as_str()), (Code::InvalidArgument, text));
+        }
+    }
+
+    #[test]
+    fn ineffective_settings_cause_a_warning() {
+        let count = |host: Value| {
+            let host = read(json!({"HostConfig": host})).expect("valid").host;
+            [47, 48].map(|minor| discarded(&host, ApiVersion(1, minor)).len())
+        };
+        assert_eq!(count(json!({"NetworkMode": "host", "PortBindings": {"80/tcp": [{}]}})), [1, 1]);
+        assert_eq!(count(json!({"VolumeDriver": "nfs", "Mounts": [{"Type": "volume", "Target": "/v"}]})), [0, 1]);
+        assert_eq!(count(json!({"VolumeDriver": "nfs", "PortBindings": {"80/tcp": [{}]}})), [0, 0]);
     }
 
     #[test]

@@ -25,6 +25,7 @@ pub(crate) fn read(mut body: JsonFields, version: ApiVersion) -> Handled<CreateC
         // These clients join the IPC namespace of a container without having prepared it.
         "shareable".clone_into(&mut host.ipc_mode);
     }
+    limits_json::check_sets(&host.limits)?;
     let mut networks = networking(body.object("NetworkingConfig")?)?;
     if networks.len() > 1 && version < ApiVersion(1, 44) {
         let names: Vec<&str> = networks.iter().map(|n| n.network.as_str()).collect();
@@ -35,11 +36,14 @@ pub(crate) fn read(mut body: JsonFields, version: ApiVersion) -> Handled<CreateC
     if !mac.is_empty() {
         set_mac(&mut networks, &host.network_mode, mac_address(&mac)?)?;
     }
-    let config = config(body)?;
+    let mut config = config(body)?;
+    // A bind that has only a target is an anonymous volume.
+    config.volumes.extend(host.binds.extract_if(.., |bind| bind.starts_with('/') && !bind.contains(':')));
     create_checks::config(&config)?;
-    // Docker's default also depends on the version.
+    // Docker's defaults also depend on the version.
     let shallow_readonly = version < ApiVersion(1, 44);
-    Ok(CreateContainer { config, host, networks, shallow_readonly, ..CreateContainer::default() })
+    let expects_host_cgroupns = version < ApiVersion(1, 41);
+    Ok(CreateContainer { config, host, networks, shallow_readonly, expects_host_cgroupns, ..CreateContainer::default() })
 }
 
 /// Applies the container-wide MAC address, which older clients send, to the network selected with `--network`.
@@ -126,9 +130,22 @@ fn positive(f: &mut JsonFields, key: &str, text: impl Fn(i64) -> String) -> Hand
     u64::try_from(number).map_err(|_| ApiError::invalid(text(number)))
 }
 
+/// Reads a restart policy.
+pub(crate) fn restart_policy(mut f: JsonFields) -> Handled<EngineRestart> {
+    let max_retry = u32::try_from(f.get::<i32>("MaximumRetryCount")?)
+        .map_err(|_| ApiError::invalid("invalid restart policy: maximum retry count cannot be negative"))?;
+    Ok(EngineRestart { name: f.get("Name")?, max_retry })
+}
+
 /// Reads the host-related settings of a container.
 pub(crate) fn host_config(mut f: JsonFields, version: ApiVersion) -> Handled<HostConfig> {
-    let mut restart = f.object("RestartPolicy")?;
+    for (key, limit) in [("IOMaximumBandwidth", "bandwidth"), ("IOMaximumIOps", "IOPs")] {
+        if f.number(key)? != 0 {
+            return Err(ApiError::invalid(format!(
+                "invalid option: QoS maximum {limit} configuration is not supported on linux"
+            )));
+        }
+    }
     let mut log = f.object("LogConfig")?;
     let driver: String = log.get("Type")?;
     let log_opts: BTreeMap<String, String> = log.get("Config")?;
@@ -158,7 +175,7 @@ pub(crate) fn host_config(mut f: JsonFields, version: ApiVersion) -> Handled<Hos
     }
     let isolation: String = f.get("Isolation")?;
     if !matches!(isolation.as_str(), "" | "default") {
-        return Err(ApiError::invalid(format!("invalid isolation: {isolation:?} - linux only supports 'default'")));
+        return Err(ApiError::invalid(format!("invalid isolation ({isolation}): linux only supports 'default'")));
     }
     let cgroupns: String = f.get("CgroupnsMode")?;
     if !["", "host", "private"].contains(&cgroupns.as_str()) {
@@ -176,15 +193,11 @@ pub(crate) fn host_config(mut f: JsonFields, version: ApiVersion) -> Handled<Hos
         network_mode: f.get("NetworkMode")?,
         ports: ports(f.object_lists("PortBindings")?)?,
         publish_all: f.get("PublishAllPorts")?,
-        restart: EngineRestart {
-            name: restart.get("Name")?,
-            max_retry: u32::try_from(restart.get::<i32>("MaximumRetryCount")?)
-                .map_err(|_| ApiError::invalid("invalid restart policy: maximum retry count cannot be negative"))?,
-        },
+        restart: restart_policy(f.object("RestartPolicy")?)?,
         auto_remove: f.get("AutoRemove")?,
-        memory: f.number("Memory")?,
+        memory: limits_json::memory(&mut f)?,
         nano_cpus: f.number("NanoCpus")?,
-        pids_limit: f.number("PidsLimit")?,
+        pids_limit: limits_json::pids(&mut f)?.unwrap_or(0),
         has_removed_pids_limit: false,
         cpu_shares: positive(&mut f, "CpuShares", |n| format!("invalid CPU shares ({n}): value must be a positive integer"))?,
         cap_add: f.get("CapAdd")?,
@@ -308,10 +321,10 @@ fn ports(bindings: Vec<(String, Vec<JsonFields>)>) -> Handled<Vec<PortMap>> {
     let mut out = Vec::new();
     for (key, hosts) in bindings {
         let (port, protocol) = key.split_once('/').unwrap_or((&key, "tcp"));
-        let protocol = Protocol::named(protocol).ok_or_else(|| ApiError::unbuilt(format!("publishing {protocol} ports")))?;
-        let number =
-            |text: &str| text.parse::<u16>().map_err(|_| ApiError::invalid(format!("invalid port specification: \"{text}\"")));
-        let container_port = number(port)?;
+        let protocol = Protocol::named(&protocol.to_ascii_lowercase())
+            .ok_or_else(|| ApiError::unbuilt(format!("publishing {protocol} ports")))?;
+        let container_port: u16 =
+            port.parse().map_err(|_| ApiError::invalid(format!("invalid port specification: \"{port}\"")))?;
         if container_port == 0 {
             return Err(ApiError::invalid(format!("invalid port specification: \"{key}\"")));
         }
@@ -327,10 +340,11 @@ fn ports(bindings: Vec<(String, Vec<JsonFields>)>) -> Handled<Vec<PortMap>> {
             };
             // The first free port of a range is used.
             let (first, last) = port.split_once('-').unwrap_or((&port, ""));
-            let some = |text: &str| if text.is_empty() { Ok(0) } else { number(text) };
+            let invalid = || ApiError::invalid(format!("invalid port specification: \"{port}\""));
+            let some = |text: &str| if text.is_empty() { Ok(0) } else { text.parse::<u16>().map_err(|_| invalid()) };
             let (host_port, host_port_end) = (some(first)?, some(last)?);
             if !last.is_empty() && host_port_end < host_port {
-                return Err(ApiError::invalid(format!("invalid port specification: \"{port}\"")));
+                return Err(invalid());
             }
             out.push(PortMap { protocol, container_port, host_ip, host_port, host_port_end });
         }
@@ -375,7 +389,7 @@ pub(crate) fn endpoint(network: String, mut e: JsonFields) -> Handled<NetworkJoi
     let all: Vec<String> = ipam.get("LinkLocalIPs")?;
     let given: Vec<String> = e.get("Links")?;
     links(&given)?;
-    Ok(NetworkJoin {
+    let join = NetworkJoin {
         network,
         address,
         aliases: e.get("Aliases")?,
@@ -386,7 +400,9 @@ pub(crate) fn endpoint(network: String, mut e: JsonFields) -> Handled<NetworkJoi
         driver_opts: e.get("DriverOpts")?,
         gateway_priority: e.get("GwPriority")?,
         links: given,
-    })
+    };
+    create_checks::endpoint(&join)?;
+    Ok(join)
 }
 
 #[cfg(test)]
@@ -459,6 +475,18 @@ mod tests {
         let old = "invalid mount config for type \"bind\": field VolumeOptions must not be specified";
         assert_eq!((bind("VolumeOptions", 41).as_deref(), bind("TmpfsOptions", 41)), (Some(old), None));
         assert_eq!(bind("TmpfsOptions", 42).as_deref(), Some("TmpfsOptions must not be specified on mount type \"bind\""));
+    }
+
+    #[test]
+    fn create_accepts_the_spellings_of_docker() {
+        let host = json!({
+            "Binds": ["/cache", "v:/data"], "PidsLimit": -5, "PortBindings": {"53/UDP": [{}]}, "CpusetCpus": "0,1,",
+            "ExtraHosts": ["a:10.0.0.1", "b:fd00::1", "c:host-gateway"], "Dns": ["", "fe80::1%eth0"],
+        });
+        let body = JsonFields::new(json!({"Image": "a", "HostConfig": host}), &CONTAINER_CREATE).expect("an object");
+        let CreateContainer { config, host, .. } = read(body, NEWEST).expect("valid");
+        assert_eq!([config.volumes, host.binds], [["/cache"], ["v:/data"]]);
+        assert_eq!((host.pids_limit, host.ports[0].protocol), (0, Protocol::Udp));
     }
 
     #[test]

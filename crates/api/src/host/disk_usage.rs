@@ -40,7 +40,7 @@ impl KindUsage {
     }
 }
 
-async fn image_usage(app: &ApiState) -> Handled<KindUsage> {
+async fn image_usage(app: &ApiState, version: ApiVersion) -> Handled<KindUsage> {
     let containers = app.containers.list().await?;
     let images = app.images.list().await;
     let layers = app.images.layer_sizes().await;
@@ -49,6 +49,7 @@ async fn image_usage(app: &ApiState) -> Handled<KindUsage> {
     for image in &images {
         let shared = shared_size(image, &images, &layers);
         let mut row = image_json::row(image, &containers);
+        image_json::add_old_fields(&mut row, version);
         row["SharedSize"] = json!(shared);
         usage.items.push(row);
         if containers.iter().any(|c| c.image_id == image.id) {
@@ -137,7 +138,7 @@ pub(crate) async fn df(
     }
     let verbose = query.iter().any(|(k, v)| k == "verbose" && truth(Some(v)));
     let is_requested = |kind: &str| types.is_empty() || types.contains(&kind);
-    let images = if is_requested("image") { Some(image_usage(&app).await?) } else { None };
+    let images = if is_requested("image") { Some(image_usage(&app, version).await?) } else { None };
     let containers = if is_requested("container") { Some(container_usage(&app).await?) } else { None };
     let volumes = if is_requested("volume") { Some(volume_usage(&app).await?) } else { None };
     let build_cache = if is_requested("build-cache") { Some(cache_usage(&app).await?) } else { None };

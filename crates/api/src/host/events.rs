@@ -82,16 +82,18 @@ fn without_tag(name: &str) -> &str {
     }
 }
 
-/// Returns an event as JSON. Up to API version 1.51, container events repeat some fields under their old names.
+/// Returns an event as JSON. Up to API version 1.51, events of containers and images repeat some fields under their old names.
 pub(crate) fn shown(event: &Event, version: ApiVersion) -> Value {
     let mut out = json!({
         "Type": event.kind, "Action": event.action, "Actor": {"ID": event.id, "Attributes": event.attributes},
         "scope": scope(event), "time": event.time.unix_seconds(), "timeNano": event.time.0,
     });
-    if event.kind == "container" && version < ApiVersion(1, 52) {
+    if matches!(event.kind.as_str(), "container" | "image") && version < ApiVersion(1, 52) {
         out["status"] = json!(event.action);
         out["id"] = json!(event.id);
-        out["from"] = json!(event.attributes.get("image"));
+        if event.kind == "container" {
+            out["from"] = json!(event.attributes.get("image"));
+        }
     }
     out
 }
@@ -212,5 +214,7 @@ mod tests {
         let start = event("container", "start", "abc", &[("image", "app")]);
         assert_eq!(shown(&start, ApiVersion(1, 51))["status"], "start");
         assert!(shown(&start, ApiVersion(1, 52)).get("status").is_none());
+        let of_image = shown(&Event { kind: "image".to_owned(), ..start.clone() }, ApiVersion(1, 51));
+        assert_eq!((&of_image["status"], of_image.get("from")), (&json!("start"), None));
     }
 }

@@ -12,7 +12,7 @@ use tokio::io::AsyncWriteExt;
 
 use super::detach::DetachKeys;
 use crate::body::JsonBody;
-use crate::error::{ApiError, Handled};
+use crate::error::{ApiError, Handled, for_client};
 use crate::fields::JsonFields;
 use crate::query::{QueryFields, truth};
 use crate::server::hijack::{FrameSource, Hijack, ProcessStreams, carry, frame};
@@ -98,7 +98,7 @@ async fn run(app: &ApiState, info: ExecInfo, mut connection: Box<dyn AgentConnec
         Ok(stdio) => stdio,
         Err(e) => {
             // The response has been sent, so the error goes into the stream, as in Docker. `inspect` returns the exit code.
-            let text = format!("{}\r\n", e.message);
+            let text = format!("{}\r\n", for_client(&e.message));
             let _ = connection.write_all(&frame(FrameSource::Stdout, is_raw, text.as_bytes())).await;
             let _ = connection.shutdown().await;
             return;
@@ -166,12 +166,31 @@ impl ResizeQuery {
     pub(crate) fn size(&self) -> Handled<(u16, u16)> {
         let parse = |name: &str, text: &Option<String>| -> Handled<u16> {
             let text = text.as_deref().unwrap_or_default();
-            text.parse().map_err(|e: std::num::ParseIntError| {
-                let is_large = *e.kind() == std::num::IntErrorKind::PosOverflow;
-                let reason = if is_large { "value out of range" } else { "invalid syntax" };
-                ApiError::invalid(format!("invalid resize {name} {text:?}: {reason}"))
-            })
+            let invalid = |reason: &str| ApiError::invalid(format!("invalid resize {name} {text:?}: {reason}"));
+            let number: i128 = text.parse().map_err(|_| invalid("invalid syntax"))?;
+            // Docker accepts 32 bits, of which terminals have 16.
+            let number = u32::try_from(number).map_err(|_| invalid("value out of range"))?;
+            Ok(u16::try_from(number).unwrap_or(u16::MAX))
         };
         Ok((parse("height", &self.h)?, parse("width", &self.w)?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn terminal_size_has_the_range_of_docker() {
+        for (height, expected) in [
+            ("24", Ok((24, 1))),
+            ("4294967295", Ok((u16::MAX, 1))),
+            ("4294967296", Err("invalid resize height \"4294967296\": value out of range")),
+            ("-100", Err("invalid resize height \"-100\": value out of range")),
+            ("", Err("invalid resize height \"\": invalid syntax")),
+        ] {
+            let size = ResizeQuery { h: Some(height.to_owned()), w: Some("1".to_owned()) }.size();
+            assert_eq!(size.map_err(|e| e.0.message), expected.map_err(str::to_owned));
+        }
     }
 }

@@ -19,6 +19,17 @@ pub(crate) fn row(i: &ImageInfo, containers: &[ContainerInfo]) -> Value {
     })
 }
 
+/// Adds the values that clients of an older API expect in a [`row`].
+pub(crate) fn add_old_fields(row: &mut Value, version: ApiVersion) {
+    if version < ApiVersion(1, 44) {
+        row["VirtualSize"] = row["Size"].clone();
+    }
+    if version < ApiVersion(1, 43) && is_empty(&row["RepoTags"]) && is_empty(&row["RepoDigests"]) {
+        row["RepoTags"] = json!(["<none>:<none>"]);
+        row["RepoDigests"] = json!(["<none>@<none>"]);
+    }
+}
+
 /// Returns the details of an image, without the fields that this API version no longer has.
 pub(crate) fn detail(i: &ImageInfo, version: ApiVersion) -> Value {
     let set = |keys: &[String]| keys.iter().map(|k| (k.clone(), json!({}))).collect::<Map<_, _>>();
@@ -57,6 +68,14 @@ pub(crate) fn detail(i: &ImageInfo, version: ApiVersion) -> Value {
     });
     if !i.variant.is_empty() {
         out["Variant"] = json!(i.variant);
+    }
+    if version < ApiVersion(1, 44) {
+        out["VirtualSize"] = json!(i.size);
+    }
+    if version < ApiVersion(1, 45) {
+        // Builds leave no container. Old clients read the settings here, too.
+        out["Container"] = json!("");
+        out["ContainerConfig"] = out["Config"].clone();
     }
     if version >= ApiVersion(1, 52) {
         let is_optional = |key: &str| matches!(key, "Parent" | "Comment" | "DockerVersion" | "Author");
@@ -131,6 +150,20 @@ pub(crate) fn manifests(i: &ImageInfo, containers: &[ContainerInfo], with_identi
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn old_clients_get_removed_fields() {
+        let image = ImageInfo { size: 7, ..ImageInfo::default() };
+        let listed = |minor| {
+            let mut row = row(&image, &[]);
+            add_old_fields(&mut row, ApiVersion(1, minor));
+            json!([row["RepoTags"], row["RepoDigests"], row["VirtualSize"]])
+        };
+        let expected = [json!([["<none>:<none>"], ["<none>@<none>"], 7]), json!([[], [], 7]), json!([[], [], null])];
+        assert_eq!([42, 43, 44].map(listed), expected);
+        let has = |key: &str| [43, 44, 45].map(|minor| detail(&image, ApiVersion(1, minor)).get(key).is_some());
+        assert_eq!((has("VirtualSize"), has("ContainerConfig")), ([true, false, false], [true, true, false]));
+    }
 
     #[test]
     fn details_have_the_fields_of_the_api_version() {

@@ -29,6 +29,8 @@ use crate::{ApiState, time};
 #[derive(Deserialize)]
 pub(crate) struct ListQuery {
     filters: Option<String>,
+    /// The filter `reference` of API versions before 1.41.
+    filter: Option<String>,
     #[serde(rename = "shared-size")]
     shared_size: Option<String>,
     manifests: Option<String>,
@@ -96,7 +98,13 @@ pub(crate) async fn list(
 ) -> Handled {
     let mut all = app.images.list().await;
     all.sort_by_key(|i| std::cmp::Reverse(i.created));
-    let filters = ImageFilters::parse(query.filters.as_deref(), &all)?;
+    let mut filters = ImageFilters::parse(query.filters.as_deref(), &all)?;
+    if version < ApiVersion(1, 41)
+        && let Some(pattern) = query.filter.filter(|pattern| !pattern.is_empty())
+    {
+        filters.filters.add("reference", pattern);
+        filters.references = filters.filters.globs("reference");
+    }
     let layers = if truth(query.shared_size.as_ref()) { Some(app.images.layer_sizes().await) } else { None };
     let containers = admission::containers(&app).await?;
     let with_manifests = truth(query.manifests.as_ref());
@@ -106,6 +114,7 @@ pub(crate) async fn list(
     }
     let show = |i: ImageInfo| {
         let mut row = image_json::row(&i, &containers);
+        image_json::add_old_fields(&mut row, version);
         row["Descriptor"] = image_json::descriptor(&i);
         if let Some(layers) = &layers {
             row["SharedSize"] = json!(shared_size(&i, &all, layers));

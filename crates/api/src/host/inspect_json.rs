@@ -12,6 +12,7 @@ use skep_types::runtime::DeviceRequest;
 use skep_types::sharing::other_container;
 
 use super::{limits_json, mount_json, security_json};
+use crate::error::for_client;
 use crate::version::ApiVersion;
 
 /// Formats a duration in words, as Docker's clients do.
@@ -101,6 +102,9 @@ fn endpoint(e: &EndpointInfo, join: &NetworkJoin, info: &ContainerInfo) -> Value
     let mut names = vec![info.name.clone()];
     names.extend(join.aliases.iter().cloned());
     names.push(info.id.chars().take(12).collect());
+    if !info.config.hostname.is_empty() && !names.contains(&info.config.hostname) {
+        names.push(info.config.hostname.clone());
+    }
     let (address6, prefix6) = e.address6.map_or((String::new(), 0), |n| (n.addr.to_string(), n.prefix));
     let driver_opts = if join.driver_opts.is_empty() { Value::Null } else { json!(join.driver_opts) };
     json!({
@@ -317,7 +321,7 @@ pub(crate) fn add_old_fields(out: &mut Value, info: &ContainerInfo, version: Api
         "" | "default" => "bridge",
         mode => mode,
     };
-    if version < ApiVersion(1, 44)
+    if version < ApiVersion(1, 52)
         && let Some(mac) = info.networks.iter().find(|n| n.network == main).and_then(|n| n.mac.as_ref())
     {
         out["Config"]["MacAddress"] = json!(mac);
@@ -364,7 +368,7 @@ pub(crate) fn detail(info: &ContainerInfo) -> Value {
     let mut state = json!({
         "Status": word(info), "Running": running || info.state == ContainerState::Restarting, "Paused": info.paused,
         "Restarting": info.state == ContainerState::Restarting, "OOMKilled": info.oom_killed,
-        "Dead": info.state == ContainerState::Dead, "Pid": info.pid, "ExitCode": info.exit_code, "Error": info.error,
+        "Dead": info.state == ContainerState::Dead, "Pid": info.pid, "ExitCode": info.exit_code, "Error": for_client(&info.error),
         "StartedAt": info.started_at.rfc3339(), "FinishedAt": info.finished_at.rfc3339(),
     });
     if let Some(health) = &info.health {
@@ -455,9 +459,14 @@ mod tests {
             (out["NetworkSettings"]["Networks"]["front"]["Aliases"].clone(), out["Config"]["MacAddress"].clone())
         };
         let (aliases, mac) = (json!(["www", "a".repeat(12), "web"]), json!("02:42:00:00:00:07"));
-        assert_eq!(shown(ApiVersion(1, 43)), (aliases.clone(), mac));
-        assert_eq!(shown(ApiVersion(1, 44)), (aliases, Value::Null));
-        assert_eq!(shown(ApiVersion(1, 45)), (json!(["www"]), Value::Null));
+        assert_eq!(shown(ApiVersion(1, 43)), (aliases.clone(), mac.clone()));
+        assert_eq!(shown(ApiVersion(1, 44)), (aliases, mac.clone()));
+        assert_eq!(shown(ApiVersion(1, 45)), (json!(["www"]), mac));
+        assert_eq!(shown(ApiVersion(1, 52)), (json!(["www"]), Value::Null));
+        assert_eq!(
+            detail(&info)["NetworkSettings"]["Networks"]["front"]["DNSNames"],
+            json!(["", "www", "a".repeat(12), "web"])
+        );
         let mut new = ContainerInfo { started_at: Time::default(), ..info.clone() };
         for (aliases, expected) in [(vec!["www".to_owned()], json!(["www"])), (Vec::new(), Value::Null)] {
             new.networks[0].aliases = aliases;

@@ -219,7 +219,7 @@ pub(crate) fn swarm_spec(mut request: NetworkDraft) -> Handled<NetworkSpec> {
         ..NetworkSpec::default()
     };
     if request.addressing.ipv4 == Some(false) {
-        return Err(ApiError::invalid("IPv4 cannot be disabled for a network of the swarm: nodes reach each other by IPv4"));
+        return Err(ApiError::invalid("IPv4 cannot be disabled in a Swarm scoped network: nodes reach each other by IPv4"));
     }
     if !request.addressing.ipam_driver.is_empty() {
         return Err(ApiError::unbuilt(format!("the IPAM driver {} for networks of the swarm", request.addressing.ipam_driver)));
@@ -345,7 +345,10 @@ pub(crate) fn host_network(request: NetworkDraft) -> Handled<LocalNetworkInfo> {
         driver => driver,
     };
     if request.ingress {
-        return Err(no_ingress(driver));
+        return Err(ApiError::new(
+            Code::PermissionDenied,
+            "Ingress network can only be global scope network: use --driver overlay",
+        ));
     }
     if matches!(driver, "host" | "null") {
         let text = format!("only one instance of \"{driver}\" network is allowed");

@@ -195,7 +195,7 @@ pub(crate) async fn info(State(app): State<ApiState>, Extension(version): Extens
         if version >= ApiVersion(1, 49) {
             out.insert("FirewallBackend".to_owned(), json!({"Driver": "nftables"}));
         }
-        if version >= ApiVersion(1, 46) {
+        if version >= ApiVersion(1, 44) {
             out.insert("CDISpecDirs".to_owned(), json!(d.cdi_dirs));
         }
         if version >= ApiVersion(1, 50) {
@@ -205,6 +205,14 @@ pub(crate) async fn info(State(app): State<ApiState>, Extension(version): Extens
         if version < ApiVersion(1, 50) {
             // Docker always returns false since it loads the kernel module on demand.
             out.extend(["BridgeNfIptables", "BridgeNfIp6tables"].map(|key| (key.to_owned(), json!(false))));
+        }
+    }
+    if version < ApiVersion(1, 49) {
+        for key in ["ContainerdCommit", "RuncCommit", "InitCommit"] {
+            out[key]["Expected"] = json!("");
+        }
+        for key in ["AllowNondistributableArtifactsCIDRs", "AllowNondistributableArtifactsHostnames"] {
+            out["RegistryConfig"][key] = Value::Null;
         }
     }
     Ok(Json(out).into_response())

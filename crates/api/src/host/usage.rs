@@ -10,17 +10,17 @@ use axum::{Extension, Json};
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use skep_types::container::{ContainerInfo, EngineRestart};
+use skep_types::container::ContainerInfo;
 use skep_types::usage::{CpuUsage, NetworkUsage, NewLimits, Process, ProcessTable, Usage};
 
-use super::limits_json;
+use super::{create_json, limits_json};
 use crate::ApiState;
 use crate::body::{JsonBody, no_content};
 use crate::error::{ApiError, Handled};
 use crate::fields::JsonFields;
 use crate::query::{QueryFields, truth};
 use crate::schema::CONTAINER_UPDATE;
-use crate::version::ApiVersion;
+use crate::version::{ApiVersion, FieldsOf};
 
 /// Interval between two samples of `stats`.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -53,41 +53,45 @@ pub(crate) async fn rename(
 
 pub(crate) async fn update(
     State(app): State<ApiState>,
-    Extension(version): Extension<ApiVersion>,
+    Extension(FieldsOf(version)): Extension<FieldsOf>,
     Path(id): Path<String>,
     body: JsonBody,
 ) -> Handled {
-    let limits = read_limits(body.fields(&CONTAINER_UPDATE)?, version)?;
-    let warnings = app.containers.update(&id, limits).await?;
+    let body = body.fields(&CONTAINER_UPDATE)?;
+    let sent = limits_json::DISK_LISTS.map(|list| body.contains(list));
+    let mut change = read_limits(body)?;
+    if version >= ApiVersion(1, 55) && sent.contains(&true) {
+        limits_json::replace_disks(&mut change.limits, &app.containers.get(&id).await?.host.limits, sent);
+    }
+    // Clients of older APIs send the field even if they do not change the limit.
+    let discarded = if version < ApiVersion(1, 40) { change.pids.take() } else { None };
+    let mut warnings = app.containers.update(&id, change).await?;
+    if discarded > Some(0) {
+        warnings.push("Changing PidsLimit needs API v1.40 or newer. PIDs limit discarded.".to_owned());
+    }
     Ok(Json(json!({"Warnings": if warnings.is_empty() { Value::Null } else { json!(warnings) }})).into_response())
 }
 
 /// Reads new resource limits. Absent and zero values keep the current limit, except for `PidsLimit`, where they remove it if they are
 /// not positive.
-fn read_limits(mut body: JsonFields, version: ApiVersion) -> Handled<NewLimits> {
+fn read_limits(mut body: JsonFields) -> Handled<NewLimits> {
+    let memory = u64::try_from(body.get::<i64>("Memory")?).map_err(|_| ApiError::invalid(limits_json::TOO_LITTLE_MEMORY))?;
+    let memory = Some(memory).filter(|memory| *memory > 0);
     let mut positive = |key: &str| -> Handled<Option<u64>> {
         let value: i64 = body.get(key)?;
         let bad = || ApiError::invalid(format!("invalid {key}: {value} is negative"));
         Ok(Some(u64::try_from(value).map_err(|_| bad())?).filter(|v| *v > 0))
     };
-    let memory = positive("Memory")?;
     let nano_cpus = positive("NanoCpus")?;
     let cpu_shares = positive("CpuShares")?;
     let memory_swap = Some(body.get::<i64>("MemorySwap")?).filter(|swap| *swap != 0);
     if memory_swap.is_some_and(|swap| swap < -1) {
         return Err(ApiError::invalid("invalid MemorySwap: must be positive, or -1 for unlimited swap"));
     }
-    // Clients of older APIs send 0 if they do not change the limit.
-    let pids = body.option::<i64>("PidsLimit")?.filter(|n| *n != 0 || version >= ApiVersion(1, 40));
-    let pids = pids.map(|n| u64::try_from(n).unwrap_or(0));
+    let pids = limits_json::pids(&mut body)?;
     let limits = limits_json::read(&mut body)?;
-    let restart = match body.object_option("RestartPolicy")? {
-        None => None,
-        Some(mut policy) => {
-            let read = EngineRestart { name: policy.get("Name")?, max_retry: policy.get("MaximumRetryCount")? };
-            Some(read).filter(|p| !p.name.is_empty())
-        }
-    };
+    limits_json::check_sets(&limits)?;
+    let restart = Some(create_json::restart_policy(body.object("RestartPolicy")?)?).filter(|policy| !policy.name.is_empty());
     Ok(NewLimits { memory, memory_swap, nano_cpus, cpu_shares, pids, limits, restart })
 }
 
@@ -335,7 +339,6 @@ fn shown(info: &ContainerInfo, before: Option<&Usage>, now: Option<&Usage>) -> V
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::version::NEWEST;
 
     #[test]
     fn top_supports_common_ps_arguments() {
@@ -358,18 +361,36 @@ mod tests {
 
     #[test]
     fn update_reads_and_validates_limits() {
-        let read = |v: Value| JsonFields::new(v, &CONTAINER_UPDATE).and_then(|body| read_limits(body, NEWEST));
+        let read = |v: Value| JsonFields::new(v, &CONTAINER_UPDATE).and_then(read_limits);
         let limits = read(json!({"Memory": 1 << 24, "PidsLimit": -1, "NanoCpus": 0, "RestartPolicy": {"Name": "always"}}));
         let limits = limits.expect("good");
         assert_eq!((limits.memory, limits.pids, limits.nano_cpus), (Some(1 << 24), Some(0), None));
         assert_eq!(limits.restart.expect("given").name, "always");
-        let old =
-            JsonFields::new(json!({"PidsLimit": 0}), &CONTAINER_UPDATE).and_then(|body| read_limits(body, ApiVersion(1, 39)));
-        assert_eq!(old.expect("keeps the limit").pids, None);
-        assert!(read(json!({"Memory": -5})).is_err());
+        for (body, text) in [
+            (json!({"Memory": -5}), "Minimum memory limit allowed is 6MB"),
+            (json!({"Memory": -1}), "Minimum memory limit allowed is 6MB"),
+            (json!({"CpusetMems": "0,,"}), "Invalid value 0,, for cpuset mems: invalid format: 0,,"),
+            (
+                json!({"RestartPolicy": {"MaximumRetryCount": -1}}),
+                "invalid restart policy: maximum retry count cannot be negative",
+            ),
+        ] {
+            assert_eq!(read(body).expect_err(text).0.message, text);
+        }
         assert_eq!(read(json!({"BlkioWeight": 500})).expect("good").limits.blkio_weight, 500);
         assert_eq!(read(json!({"PidsLimit": 0})).expect("good").pids, Some(0));
         assert_eq!(read(json!({"PidsLimit": null})).expect("good").pids, None);
+    }
+
+    #[test]
+    fn sent_list_replaces_the_limits_of_disks() {
+        let limits = |body: Value| JsonFields::new(body, &CONTAINER_UPDATE).and_then(read_limits).expect("valid").limits;
+        let [a, b] = ["/dev/a", "/dev/b"].map(|path| json!([{"Path": path, "Rate": 1}]));
+        let mut current = limits(json!({"BlkioDeviceReadBps": a, "BlkioDeviceWriteBps": a, "BlkioDeviceReadIOps": a}));
+        let mut change = limits(json!({"BlkioDeviceReadBps": b}));
+        limits_json::replace_disks(&mut change, &current, [false, true, true, false, false]);
+        current.change(change);
+        assert_eq!(current, limits(json!({"BlkioDeviceReadBps": b, "BlkioDeviceReadIOps": a})));
     }
 
     #[test]

@@ -42,7 +42,7 @@ pub(crate) type Opening = Pin<Box<dyn Future<Output = Option<Box<dyn AgentConnec
 pub(crate) struct Hijack {
     upgrade: Option<OnUpgrade>,
     input: Body,
-    has_multiplexed_type: bool,
+    version: ApiVersion,
 }
 
 impl Hijack {
@@ -51,7 +51,7 @@ impl Hijack {
         let is_upgrade = request.headers().contains_key(header::UPGRADE);
         let version = request.extensions().get::<ApiVersion>().copied().unwrap_or(NEWEST);
         let upgrade = is_upgrade.then(|| hyper::upgrade::on(request));
-        Self { upgrade, input: Body::empty(), has_multiplexed_type: version >= ApiVersion(1, 42) }
+        Self { upgrade, input: Body::empty(), version }
     }
 
     /// Like [`Self::new`], for a connection that carries another protocol.
@@ -88,7 +88,7 @@ impl Hijack {
             *response.version_mut() = HttpVersion::HTTP_10;
             return (response, Box::pin(std::future::ready(Some(Box::new(far) as _))));
         };
-        let kind = if tty || !self.has_multiplexed_type { raw } else { "application/vnd.docker.multiplexed-stream" };
+        let kind = self.version.stream_type(tty);
         let headers = [(header::CONTENT_TYPE, kind), (header::CONNECTION, "Upgrade"), (header::UPGRADE, "tcp")];
         ((StatusCode::SWITCHING_PROTOCOLS, headers).into_response(), connection(upgrade))
     }

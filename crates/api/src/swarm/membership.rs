@@ -162,7 +162,8 @@ fn resolve(app: &ApiState, text: &str, kind: &str, flag: &str) -> Handled<IpAddr
             Err(ApiError::invalid(format!("interface {host} has more than one IPv4 address: specify the address with {flag}")))
         }
         _ => Err(ApiError::invalid(format!(
-            "{flag} {text}: neither an IP address nor an interface of this host with an IPv4 address"
+            "{kind} address must be a non-zero IP address or network interface: {flag} {text} is neither an IP address nor an \
+             interface of this host with an IPv4 address"
         ))),
     }
 }
@@ -269,7 +270,7 @@ pub(crate) async fn init(State(app): State<ApiState>, body: JsonBody) -> Handled
     let data_path_port = match u16::try_from(port) {
         Ok(0) => 0,
         Ok(p) if (1024..=49151).contains(&p) => p,
-        _ => return Err(ApiError::invalid(format!("The datapath IP address must be between 1024 and 49151: {port}"))),
+        _ => return Err(ApiError::invalid(format!("Datapath port number is not in valid range (1024-49151) : {port}"))),
     };
     let address_pools = address_pools(&f.get::<Vec<String>>("DefaultAddrPool")?, f.number("SubnetSize")?)?;
     let state = app.cluster.info().await;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use axum::Extension;
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::header;
@@ -21,6 +22,7 @@ use crate::error::{ApiError, Handled};
 use crate::host::containers::{LogsQuery, attributes};
 use crate::query::{QueryFields, truth};
 use crate::server::hijack::{FrameSource, frame};
+use crate::version::ApiVersion;
 
 /// Max size in bytes of a line that is joined from several records.
 const MAX_LINE: usize = 1 << 20;
@@ -69,6 +71,7 @@ fn tail(text: &str) -> Handled<Option<usize>> {
 
 pub(crate) async fn service(
     State(app): State<ApiState>,
+    Extension(version): Extension<ApiVersion>,
     Path(target): Path<String>,
     QueryFields(query): QueryFields<LogsQuery>,
 ) -> Handled {
@@ -77,11 +80,12 @@ pub(crate) async fn service(
         ControlResponse::Services(found) => found.first().is_some_and(|s| s.spec.task.container.tty),
         other => return Err(unexpected(&other)),
     };
-    stream(&app, &LogTarget::Service(target), options, tty, &query).await
+    stream(&app, &LogTarget::Service(target), options, tty, &query, version).await
 }
 
 pub(crate) async fn task(
     State(app): State<ApiState>,
+    Extension(version): Extension<ApiVersion>,
     Path(target): Path<String>,
     QueryFields(query): QueryFields<LogsQuery>,
 ) -> Handled {
@@ -92,10 +96,17 @@ pub(crate) async fn task(
     };
     let view = view.ok_or_else(|| ApiError::new(Code::NotFound, format!("task {target} not found")))?;
     let tty = view.spec.is_some_and(|s| s.container.tty);
-    stream(&app, &LogTarget::Task(view.task.id.to_string()), options, tty, &query).await
+    stream(&app, &LogTarget::Task(view.task.id.to_string()), options, tty, &query, version).await
 }
 
-async fn stream(app: &ApiState, target: &LogTarget, options: LogOptions, tty: bool, query: &LogsQuery) -> Handled {
+async fn stream(
+    app: &ApiState,
+    target: &LogTarget,
+    options: LogOptions,
+    tty: bool,
+    query: &LogsQuery,
+    version: ApiVersion,
+) -> Handled {
     let timestamps = truth(query.timestamps.as_ref());
     let details = truth(query.details.as_ref());
     let is_followed = options.follow;
@@ -130,8 +141,7 @@ async fn stream(app: &ApiState, target: &LogTarget, options: LogOptions, tty: bo
             LogItem::Incomplete(why) => frame(FrameSource::Daemon, tty, format!("Error grabbing logs: {why}\n").as_bytes()),
         }))
     });
-    let kind = if tty { "application/vnd.docker.raw-stream" } else { "application/vnd.docker.multiplexed-stream" };
-    Ok(([(header::CONTENT_TYPE, kind)], Body::from_stream(stream)).into_response())
+    Ok(([(header::CONTENT_TYPE, version.stream_type(tty))], Body::from_stream(stream)).into_response())
 }
 
 #[cfg(test)]

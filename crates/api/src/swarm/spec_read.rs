@@ -312,7 +312,7 @@ fn resources(mut f: JsonFields) -> Handled<Resources> {
 }
 
 fn restart(mut f: JsonFields) -> Handled<RestartPolicy> {
-    let condition = match f.get::<String>("Condition")?.as_str() {
+    let condition = match f.get::<String>("Condition")?.to_ascii_lowercase().as_str() {
         "" | "any" => RestartCondition::Any,
         "none" => RestartCondition::None,
         "on-failure" | "on_failure" => RestartCondition::OnFailure,
@@ -369,18 +369,18 @@ fn update(mut f: JsonFields, of: &str) -> Handled<UpdateConfig> {
 }
 
 fn endpoint(mut f: JsonFields) -> Handled<EndpointSpec> {
-    let mode = match f.get::<String>("Mode")?.as_str() {
+    let mode = match f.get::<String>("Mode")?.to_ascii_lowercase().as_str() {
         "" | "vip" => EndpointMode::Vip,
         "dnsrr" => EndpointMode::Dnsrr,
         other => return Err(ApiError::invalid(format!("invalid resolution mode: {other:?}"))),
     };
     let mut ports = Vec::new();
     for mut p in f.objects("Ports")? {
-        let protocol = match p.get::<String>("Protocol")?.as_str() {
+        let protocol = match p.get::<String>("Protocol")?.to_ascii_lowercase().as_str() {
             "" => Protocol::default(),
             name => Protocol::named(name).ok_or_else(|| invalid(format!("EndpointSpec: invalid protocol: {name:?}")))?,
         };
-        let mode = match p.get::<String>("PublishMode")?.as_str() {
+        let mode = match p.get::<String>("PublishMode")?.to_ascii_lowercase().as_str() {
             "" | "ingress" => PublishMode::Ingress,
             "host" => PublishMode::Host,
             other => return Err(invalid(format!("EndpointSpec: invalid publish mode: {other:?}"))),
@@ -470,6 +470,16 @@ mod tests {
         let mut shown = sent;
         shown[4] = json!({"Protocol": "tcp", "TargetPort": 80, "PublishMode": "ingress"});
         assert_eq!(crate::swarm::spec_write::endpoint(&spec.endpoint)["Ports"], shown);
+    }
+
+    #[test]
+    fn names_of_modes_have_any_case() {
+        let spec = |[condition, mode, protocol, publish]: [&str; 4]| {
+            let task = json!({"ContainerSpec": {"Image": "i"}, "RestartPolicy": {"Condition": condition}});
+            let endpoint = json!({"Mode": mode, "Ports": [{"TargetPort": 1, "Protocol": protocol, "PublishMode": publish}]});
+            read(json!({"TaskTemplate": task, "EndpointSpec": endpoint})).expect("valid")
+        };
+        assert_eq!(spec(["None", "DNSRR", "UDP", "Host"]), spec(["none", "dnsrr", "udp", "host"]));
     }
 
     #[test]

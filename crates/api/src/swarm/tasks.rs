@@ -50,7 +50,7 @@ pub(crate) fn shown(view: &TaskView, networks: &BTreeMap<NetworkId, Arc<Network>
         "PortStatus": {},
     });
     if let Some(err) = t.status.err.as_ref().or(t.given_up.as_ref()) {
-        status["Err"] = json!(err);
+        status["Err"] = json!(crate::error::for_client(err));
     }
     // As in Docker, a task shows its container when it is about to run. Otherwise, clients would use it too early.
     if let Some(c) = t.status.container.as_ref().filter(|_| t.status.state >= TaskState::Starting) {

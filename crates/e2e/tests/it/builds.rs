@@ -412,7 +412,7 @@ fn interruptions(bed: &Testbed) {
     assert!(failed.code == 1 && format!("{}{}", failed.out, failed.err).contains(full), "{}{}", failed.out, failed.err);
     std::fs::write(project.dir.join("big"), vec![0; 32 << 20]).expect("written");
     let failed = project.build("FROM busybox\nCOPY big /", "");
-    assert!(failed.code == 1 && failed.err.contains(full), "{}{}", failed.out, failed.err);
+    assert!(failed.code == 1 && failed.err.contains(&full.to_lowercase()), "{}{}", failed.out, failed.err);
     std::fs::remove_file(project.dir.join("big")).expect("removed");
     gone("the space of the failed builds");
     full_disk(bed);
@@ -436,13 +436,13 @@ fn full_disk(bed: &Testbed) {
     let path = bed.scratch().join("large.tar");
     std::fs::write(&path, archive(&large, "large:1")).expect("written");
     let loaded = d(&format!("load -i {}", path.display()));
-    assert!(loaded.code == 1 && loaded.err.contains("No space left on device"), "{}{}", loaded.out, loaded.err);
+    assert!(loaded.code == 1 && loaded.err.contains("no space left on device"), "{}{}", loaded.out, loaded.err);
     wait("the rest of the image to be deleted", || that(state() == before, format!("{:?}", state())));
 
     d("run --name writer busybox dd if=/dev/urandom of=/big bs=1M count=9").ok();
     let before = state();
     let committed = d("commit writer large");
-    assert!(committed.code == 1 && committed.err.contains("No space left on device"), "{}{}", committed.out, committed.err);
+    assert!(committed.code == 1 && committed.err.contains("no space left on device"), "{}{}", committed.out, committed.err);
     wait("the rest of the commit to be deleted", || that(state() == before, format!("{:?}", state())));
     d("rm writer").ok();
 }

@@ -1,6 +1,7 @@
 //! End-to-end tests: real daemons, kernels and clients. They are one program, because each further one would link the product again.
 
 mod api;
+mod api_checks;
 mod applications;
 mod builds;
 mod buildx;

@@ -242,7 +242,7 @@ fn invalid_requests_are_rejected_without_side_effects() {
         ("/containers/create", "not json".to_owned(), 400, "invalid JSON"),
         ("/containers/create", "[]".to_owned(), 400, "must be an object"),
         ("/containers/create", r#"{"Image": 7}"#.to_owned(), 400, "Image"),
-        ("/containers/create", r#"{"Image": "busybox", "HostConfig": {"Memory": -5}}"#.to_owned(), 400, "Memory"),
+        ("/containers/create", r#"{"Image": "busybox", "HostConfig": {"Memory": -5}}"#.to_owned(), 400, "memory limit"),
         ("/containers/create", format!(r#"{{"Image": "{}"}}"#, "x".repeat(5 << 20)), 400, "too large"),
         ("/v1.10/info", String::new(), 400, "client version 1.10 is too old"),
         ("/v1.99/info", String::new(), 400, "client version 1.99 is too new"),

@@ -13,7 +13,7 @@ use skep_types::swarm_host::is_swarm_container;
 use super::network::{DEFAULT, check_default_bridge, endpoint_infos, mode, own_addresses, ports, request_of};
 use super::{Container, ContainerRecord, etc};
 use crate::dns::host_dns;
-use crate::error::{Code, EngineError, Result, internal, invalid, not_found};
+use crate::error::{Code, EngineError, Result, conflict, internal, invalid, not_found};
 use crate::net::{LocalNetwork, Sandbox, SandboxEndpoint};
 use crate::{Engine, uninterrupted};
 
@@ -22,11 +22,14 @@ const OVERLAY: &str = "overlay";
 
 /// Rejects networks that containers cannot join or leave, with Docker's texts. `verb` is `connect` or `disconnect`.
 fn check_driver(driver: &str, mode: &str, verb: &str) -> Result<()> {
-    if driver == "host" || mode == "host" {
-        let preposition = if verb == "connect" { "to" } else { "from" };
-        return Err(invalid(format!("cannot {verb} container {preposition} host network")));
+    if driver == "host" {
+        return Err(invalid(match (verb, mode) {
+            ("connect", _) => "cannot connect container to host network - container must be created in host network mode",
+            (_, "host") => "cannot disconnect container from host network - container was created in host network mode",
+            _ => "cannot disconnect container from host network",
+        }));
     }
-    if super::shared::target(mode).is_some() {
+    if mode == "host" || super::shared::target(mode).is_some() {
         return Err(invalid(
             "container sharing network namespace with another container or host cannot be connected to any other network",
         ));
@@ -125,10 +128,10 @@ impl Engine {
         if network.driver == "null" && networks.is_empty() && !container.is_running() {
             return store_networks(container, networks, None);
         }
-        check_driver(&network.driver, restriction(&record), "connect")?;
-        if network.name == "bridge" {
+        if matches!(network.name.as_str(), "bridge" | "host" | "none") {
             check_default_bridge(&join)?;
         }
+        check_driver(&network.driver, restriction(&record), "connect")?;
         // For containers of the swarm socket, this name can stand for an overlay network.
         let by_name = network.name == DEFAULT && is_swarm_container(&record.info.id, &record.info.config.labels);
         let join = NetworkJoin { network: if by_name { &network.name } else { &network.id }.clone(), ..join };
@@ -158,10 +161,7 @@ impl Engine {
         let refuse_twice = |target: &str| {
             let is_joined = record.places.iter().any(|p| p.asked == target || p.held.network.to_string() == target);
             if container.is_running() && is_joined {
-                return Err(crate::net::NetError::Connected {
-                    container: record.info.name.clone(),
-                    network: network.to_owned(),
-                });
+                return Err(conflict(format!("{} is already attached to network {network}", record.info.name)));
             }
             Ok(())
         };
@@ -245,7 +245,7 @@ impl Engine {
                 return if networks.len() < count { store_networks(container, networks, None) } else { Err(e.into()) };
             }
         };
-        if network.driver == "null" && networks.is_empty() && !container.is_running() {
+        if network.driver == "null" && networks.is_empty() {
             return store_networks(container, networks, None);
         }
         check_driver(&network.driver, restriction(&record), "disconnect")?;

@@ -18,6 +18,9 @@ use crate::error::{Code, EngineError, Result, conflict, internal, invalid};
 use crate::oci::{capabilities, default_paths};
 use crate::{Engine, uninterrupted};
 
+/// Max length of a host name in bytes: that of the kernel.
+const MAX_HOSTNAME: usize = 64;
+
 fn parse_port(text: &str) -> Option<(u16, Protocol)> {
     let (port, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
     Some((port.parse().ok()?, Protocol::named(protocol)?))
@@ -40,6 +43,10 @@ impl Engine {
         // The API has already returned the warnings. For a task, there is no client that could read them.
         resources::fit(host, &self.runtime.facts().limits).map_err(invalid)?;
         super::devices::disks(host)?;
+        let needs_host_cgroupns = host.privileged || request.expects_host_cgroupns;
+        if needs_host_cgroupns && host.cgroupns.is_empty() && self.runtime.facts().cgroup_version == 1 {
+            "host".clone_into(&mut host.cgroupns);
+        }
         self.config.defaults.apply(host);
         if host.runtime.name.is_empty() {
             host.runtime.name.clone_from(&crate::lock(&self.runtimes).default);
@@ -220,8 +227,8 @@ fn validate(request: &CreateContainer) -> Result<()> {
     if !dir.is_empty() && !dir.starts_with('/') {
         return Err(invalid(format!("the working directory '{dir}' is invalid, it needs to be an absolute path")));
     }
-    if request.config.hostname.len() > 63 {
-        return Err(invalid(format!("invalid hostname: {}: longer than 63 characters", request.config.hostname)));
+    if request.config.hostname.len() > MAX_HOSTNAME {
+        return Err(invalid(format!("invalid hostname: {}: longer than {MAX_HOSTNAME} characters", request.config.hostname)));
     }
     if !request.config.stop_signal.is_empty() {
         // An unknown stop signal would make it impossible to stop the container.
@@ -258,5 +265,21 @@ mod tests {
         };
         assert_eq!(request(&|r| r.config.stop_signal = "INT".to_owned()), Ok(()));
         assert_eq!(request(&|r| r.config.stop_signal = "FOO".to_owned()), Err("invalid signal: FOO".to_owned()));
+    }
+
+    #[test]
+    fn create_has_the_limits_and_texts_of_docker() {
+        let check = |change: &dyn Fn(&mut CreateContainer)| {
+            let mut r = CreateContainer::default();
+            r.config.image = "one".to_owned();
+            change(&mut r);
+            validate(&r).err().map(|e| e.message).unwrap_or_default()
+        };
+        let unknown = || vec!["x".to_owned()];
+        assert_eq!(check(&|r| r.host.cap_add = unknown()), "invalid CapAdd: unknown capability: \"CAP_X\"");
+        assert_eq!(check(&|r| r.host.cap_drop = unknown()), "invalid CapDrop: unknown capability: \"CAP_X\"");
+        assert_eq!([64, 65].map(|length| check(&|r| r.config.hostname = "a".repeat(length)).is_empty()), [true, false]);
+        let root = "invalid mount config for type \"volume\": invalid specification: destination can't be '/'";
+        assert_eq!(check(&|r| r.config.volumes = vec!["/".to_owned()]), root);
     }
 }

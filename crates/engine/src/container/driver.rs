@@ -345,6 +345,9 @@ impl ContainerDriver {
     fn rejection(&self, request: Request, rejection: LifecycleRejection) -> EngineError {
         let (id, name) = (&self.container.id, self.container.info().name);
         match (request, rejection) {
+            (Request::Remove { .. }, LifecycleRejection::Running) if self.container.is_paused() => {
+                conflict(format!("cannot remove container \"/{name}\": container is paused and must be unpaused first"))
+            }
             (Request::Remove { .. }, LifecycleRejection::Running | LifecycleRejection::Restarting) => {
                 let state = if rejection == LifecycleRejection::Running { "running" } else { "restarting" };
                 conflict(format!(
@@ -391,7 +394,7 @@ impl ContainerDriver {
     /// Follows the running process.
     fn watch(&mut self, connection: ShimConnection) {
         self.kills = 0;
-        self.exit = Some(Box::pin(super::exit::wait_exit(Arc::clone(&self.container), connection)));
+        self.exit = Some(Box::pin(Arc::clone(&self.engine).follow(Arc::clone(&self.container), connection)));
         self.engine.watch_health(&self.container);
     }
 

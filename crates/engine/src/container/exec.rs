@@ -8,7 +8,7 @@ use async_recursion::async_recursion as boxed;
 use futures_util::future::BoxFuture;
 use skep_host_api::reach::{ReachOutcome, ReachRefusal, ReachRequest, ReachWork, Root};
 use skep_host_api::shim::{ExecRequest, Orphans, Response, ShimRequest};
-use skep_types::container::{Event, ExecConfig, ExecInfo};
+use skep_types::container::{ContainerState, Event, ExecConfig, ExecInfo};
 
 use super::attach::{AttachStream, OutputEnd, call_shim, channel, pump};
 use super::start_error::StartError;
@@ -129,6 +129,9 @@ impl Engine {
         }
         if !config.working_dir.is_empty() && !config.working_dir.starts_with('/') {
             return Err(invalid(format!("Cwd must be an absolute path: {}", config.working_dir)));
+        }
+        if container.read(|info| info.state == ContainerState::Restarting) {
+            return Err(conflict(format!("Container {} is restarting, wait until the container is running", container.id)));
         }
         if !container.is_running() {
             return Err(conflict(format!("container {} is not running", container.id)));

@@ -18,6 +18,8 @@ use crate::shim_client::{Frame, ShimConnection};
 
 /// Exit code if the shim was killed, so that the real code is unknown.
 const UNKNOWN: i32 = 137;
+/// Min time between two `oom` events of a container, so that they do not push other events out of the history.
+const OOM_PAUSE: Duration = Duration::from_secs(1);
 
 impl Engine {
     /// Kills the shim and all processes of a container.
@@ -48,6 +50,30 @@ impl Engine {
         }
         self.unmount_plugin_volumes(&container.id);
         let _ = skep_archive::remove_tree(&container.bundle);
+    }
+
+    /// Publishes the event `oom` whenever a running container reaches its memory limit. Returns if the container has no limit or
+    /// cannot be watched: its exit then causes the event.
+    async fn report_oom(&self, container: &Container) {
+        if container.read(|info| info.host.memory == 0) {
+            return;
+        }
+        let Ok(mut watch) = self.runtime.watch_oom(&self.cgroup(container)) else { return };
+        while watch.next().await.is_ok() {
+            container.note(|r| r.info.oom_killed = true);
+            self.container_event(container, "oom", []);
+            tokio::time::sleep(OOM_PAUSE).await;
+        }
+    }
+
+    /// Follows the running process of a container, and returns its exit status.
+    pub(super) async fn follow(self: Arc<Self>, container: Arc<Container>, connection: ShimConnection) -> Exit {
+        let mut exit = std::pin::pin!(wait_exit(&container, connection));
+        tokio::select! {
+            biased;
+            exit = &mut exit => exit,
+            () = self.report_oom(&container) => exit.await,
+        }
     }
 
     /// Records the exit of a container and releases its resources. Returns the delay before the next start of its restart policy.
@@ -91,7 +117,7 @@ impl Engine {
         self.execs.forget_unstarted(&container.id);
         drop(guard);
         self.publish_disconnected(&before).await;
-        if exit.oom {
+        if exit.oom && !before.info.oom_killed {
             self.container_event(container, "oom", []);
         }
         let attributes =
@@ -104,7 +130,7 @@ impl Engine {
 }
 
 /// Waits until the process has ended and returns its exit status.
-pub(super) async fn wait_exit(container: Arc<Container>, mut connection: ShimConnection) -> Exit {
+pub(super) async fn wait_exit(container: &Container, mut connection: ShimConnection) -> Exit {
     if connection.send(&ShimRequest::Wait).await.is_ok() {
         while let Ok(frame) = connection.next().await {
             if let Frame::Message(Response::Exited(exit)) = frame {
@@ -112,7 +138,7 @@ pub(super) async fn wait_exit(container: Arc<Container>, mut connection: ShimCon
             }
         }
     }
-    found_exit(&container)
+    found_exit(container)
 }
 
 /// Reads the exit status that the shim recorded. If there is none, the shim was killed and the exit code is unknown.

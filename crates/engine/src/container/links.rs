@@ -30,14 +30,12 @@ impl Engine {
     /// 400 if a container does not exist, or if the network modes do not permit links.
     pub(super) fn resolve_links(&self, host: &HostConfig) -> Result<Vec<ContainerLink>> {
         let conflict = |kind: &str| {
-            invalid(format!(
-                "conflicting options: {kind} type networking can't be used with links. This would result in undefined behavior"
-            ))
+            invalid(format!("conflicting options: {kind} can't be used with links. This would result in undefined behavior"))
         };
         match mode(&host.network_mode) {
             _ if host.sharing.links.is_empty() => return Ok(Vec::new()),
-            "host" => return Err(conflict("host")),
-            mode if shared::target(mode).is_some() => return Err(conflict("container")),
+            "host" => return Err(conflict("host type networking")),
+            mode if shared::target(mode).is_some() => return Err(conflict("container type network")),
             DEFAULT | "none" => {}
             // Clients send the links once more with the settings of the network.
             _ => return Ok(Vec::new()),
@@ -54,10 +52,12 @@ impl Engine {
                 network = other.info().host.network_mode;
             }
             if network == "host" {
-                return Err(conflict("host"));
+                return Err(conflict("host type networking"));
             }
-            if !found.iter().any(|earlier| earlier.alias == link.alias) {
-                found.push(ContainerLink { container: other.id.clone(), alias: link.alias.clone() });
+            // The alias is the last part of a path such as `/web/db`.
+            let alias = link.alias.trim_start_matches('/');
+            if !found.iter().any(|earlier| earlier.alias == alias) {
+                found.push(ContainerLink { container: other.id.clone(), alias: alias.to_owned() });
             }
         }
         Ok(found)

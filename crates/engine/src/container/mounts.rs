@@ -173,10 +173,10 @@ impl Engine {
         for text in &host.sharing.volumes_from {
             let (name, options) = text.split_once(':').unwrap_or((text, ""));
             if name.is_empty() {
-                return Err(invalid("volumeFrom specification cannot be an empty string"));
+                return Err(invalid("volumes-from specification cannot be an empty string"));
             }
-            if !options.split(',').all(|o| matches!(o, "" | "ro" | "rw" | "z" | "Z")) {
-                return Err(invalid(format!("invalid mode for volumes-from: {options}")));
+            if !options.split(',').all(|o| o.is_empty() || is_common_option(o)) {
+                return Err(invalid(format!("invalid mode: {options}")));
             }
             let is_readonly = options.split(',').any(|o| o == "ro");
             // Clients would interpret a 404 as a missing image and pull it.
@@ -317,7 +317,7 @@ impl<'a> Bind<'a> {
             [source, target, options] => Self { source, target, options },
             _ => return Err(bad()),
         };
-        if bind.source.is_empty() || path::clean(bind.target) == "/" {
+        if bind.source.is_empty() || is_common_option(bind.target) {
             return Err(bad());
         }
         let is_path = bind.source.starts_with('/');
@@ -325,13 +325,10 @@ impl<'a> Bind<'a> {
             let kind = if is_path { "bind" } else { "volume" };
             invalid(format!("invalid volume specification: '{text}': invalid mount config for type {kind:?}: {why}"))
         };
-        if !bind.target.starts_with('/') {
-            return Err(unfit(&format!("invalid mount path: '{}' mount path must be absolute", bind.target)));
+        if let Some(why) = target_fault(bind.target) {
+            return Err(unfit(&why));
         }
-        let known = |option: &str| match option {
-            "rw" | "ro" | "z" | "Z" | "consistent" | "cached" | "delegated" | "nocopy" | "idmap" => true,
-            other => is_propagation(other),
-        };
+        let known = |option: &str| is_common_option(option) || is_propagation(option) || matches!(option, "nocopy" | "idmap");
         let groups = [&["rw", "ro"][..], &["z", "Z"]];
         let is_repeated = |group: &[&str]| bind.given().filter(|o| group.contains(o)).count() > 1;
         let propagations = bind.given().filter(|o| is_propagation(o)).count();
@@ -359,6 +356,19 @@ impl<'a> Bind<'a> {
     }
 }
 
+/// True for the options that `-v` and `--volumes-from` have in common.
+fn is_common_option(option: &str) -> bool {
+    matches!(option, "rw" | "ro" | "z" | "Z" | "consistent" | "cached" | "delegated")
+}
+
+/// Returns Docker's text for an invalid target of a mount.
+fn target_fault(target: &str) -> Option<String> {
+    if !target.starts_with('/') {
+        return Some(format!("invalid mount path: '{target}' mount path must be absolute"));
+    }
+    (path::clean(target) == "/").then(|| "invalid specification: destination can't be '/'".to_owned())
+}
+
 fn is_propagation(option: &str) -> bool {
     PROPAGATIONS.contains(&option.strip_prefix('r').unwrap_or(option))
 }
@@ -378,8 +388,7 @@ pub(super) fn check(request: &CreateContainer) -> Result<()> {
     let mounts = host.mounts.iter().map(|m| (kind(m), &m.target));
     let others = host.tmpfs.keys().map(|target| ("tmpfs", target)).chain(request.config.volumes.iter().map(|v| ("volume", v)));
     for (kind, target) in mounts.chain(others) {
-        if !target.starts_with('/') || path::clean(target) == "/" {
-            let why = format!("invalid mount path: '{target}' mount path must be absolute");
+        if let Some(why) = target_fault(target) {
             return Err(invalid(format!("invalid mount config for type {kind:?}: {why}")));
         }
     }
@@ -431,8 +440,9 @@ fn check_mount(mount: &Mount) -> std::result::Result<(), (&'static str, String)>
         MountKind::Volume if !mount.subpath.is_empty() && mount.source.is_empty() => {
             ("volume", "must not set Subpath when using anonymous volumes".to_owned())
         }
-        MountKind::Volume if is_outside => ("volume", "subpath must be a relative path within the volume".to_owned()),
-        MountKind::Image if is_outside => ("image", "subpath must be a relative path within the image".to_owned()),
+        MountKind::Volume | MountKind::Image if is_outside => {
+            (kind(mount), "subpath must be a relative path within the volume".to_owned())
+        }
         _ => return Ok(()),
     };
     Err((kind, fault))
@@ -463,6 +473,8 @@ mod tests {
             assert_eq!(Bind::parse(bind).expect_err("an option of the other type").message, text);
         }
         assert_eq!(Bind::parse("v:/x:nonsense").expect_err("unknown").message, "invalid mode: nonsense");
+        assert_eq!(Bind::parse("/a:ro").expect_err("no target").message, "invalid volume specification: '/a:ro'");
+        assert!(Bind::parse("/a:/").expect_err("the root").message.ends_with("destination can't be '/'"));
     }
 
     #[test]
@@ -487,6 +499,7 @@ mod tests {
         let part = |source: &str, path: &str| Mount { subpath: path.to_owned(), ..mount(MountKind::Volume, source) };
         assert_eq!(check_mount(&part("v", "a/b")), Ok(()));
         assert_eq!(error(&part("v", "../b")), "subpath must be a relative path within the volume");
+        assert_eq!(error(&Mount { kind: MountKind::Image, ..part("i", "/b") }), error(&part("v", "../b")));
         assert_eq!(error(&part("", "b")), "must not set Subpath when using anonymous volumes");
     }
 

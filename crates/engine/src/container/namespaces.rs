@@ -10,7 +10,7 @@ use skep_types::volume::Filesystem;
 
 use super::Container;
 use crate::Engine;
-use crate::error::{EngineError, Result, conflict, invalid};
+use crate::error::{EngineError, Result, conflict, internal, invalid};
 use crate::oci::{Namespace, Namespaces, SHM_SIZE, Shm};
 
 /// Name of the directory in the bundle on which a shareable `/dev/shm` is mounted.
@@ -26,20 +26,19 @@ impl Engine {
     /// Determines the namespaces of a container that is about to start.
     ///
     /// # Errors
-    /// 400 if a namespace of another container cannot be joined.
+    /// 500 if a namespace of another container cannot be joined.
     pub(super) fn joined(&self, container: &Container, host: &HostConfig) -> Result<JoinedNamespaces> {
         let pid = match host.sharing.pid.as_str() {
             "" => Namespace::Own,
             "host" => Namespace::Host,
             mode => {
                 let other = self.running(other_container(mode).unwrap_or(mode));
-                let failed = |e: EngineError| invalid(format!("failed to join PID namespace: {}", e.message));
+                let failed = |e: EngineError| internal("failed to join PID namespace", e.message);
                 Namespace::Of(other.map_err(failed)?.info().pid)
             }
         };
-        let (ipc, shm) = self
-            .ipc(container, host, &container.bundle)
-            .map_err(|e| invalid(format!("failed to join IPC namespace: {}", e.message)))?;
+        let (ipc, shm) =
+            self.ipc(container, host, &container.bundle).map_err(|e| internal("failed to join IPC namespace", e.message))?;
         let (shm, mount) = match shm {
             ShmSource::Own(shm) => (shm, None),
             ShmSource::Mounted(mount) => (Shm::Shared(mount.at.display().to_string()), Some(mount)),

@@ -126,7 +126,7 @@ impl Container {
     /// request.
     pub(super) fn must_not_be_paused(&self, target: &str, before: &str) -> Result<()> {
         if self.info().paused {
-            return Err(conflict(format!("container {target} is paused, unpause the container before {before}")));
+            return Err(conflict(format!("Container {target} is paused, unpause the container before {before}")));
         }
         Ok(())
     }

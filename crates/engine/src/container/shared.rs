@@ -9,7 +9,7 @@ use skep_types::host::ImageInfo;
 
 use super::{Container, ContainerRecord};
 use crate::Engine;
-use crate::error::{Result, conflict, invalid};
+use crate::error::{Result, conflict, internal, invalid};
 
 const PREFIX: &str = "container:";
 
@@ -59,19 +59,23 @@ impl Engine {
     /// Returns the settings of the container whose network is shared, or `None` if the container has its own network.
     ///
     /// # Errors
-    /// 404 if the other container does not exist; 409 if it is not running or is this container.
+    /// 500 if the other container does not exist; 409 if it is not running or is this container.
     pub(super) fn lender(&self, container: &Container, record: &ContainerRecord) -> Result<Option<SharedNetwork>> {
         let Some(name) = target(&record.info.host.network_mode) else { return Ok(None) };
-        let other = self.find(name)?;
+        // A 404 would mean that the container to be started is missing.
+        let other = self.find(name).map_err(|e| internal("joining network namespace of container", e.message))?;
         if other.id == container.id {
-            return Err(conflict("cannot join own network"));
+            return Err(conflict("cannot join own network namespace"));
         }
         match other.info().state {
             ContainerState::Running => {}
             ContainerState::Restarting => {
                 return Err(conflict(format!("container {} is restarting, wait until the container is running", other.id)));
             }
-            _ => return Err(conflict(format!("cannot join network of a non running container: {}", other.id))),
+            state => {
+                let cause = format!("container {} is {}", other.info().name, state.as_str());
+                return Err(conflict(format!("cannot join network namespace of a non running container: {cause}")));
+            }
         }
         self.lent(&other).map(Some)
     }

@@ -142,7 +142,7 @@ async fn follow(container: &Arc<Container>, attached: ShimConnection, output: &m
         Ok(connection) => {
             let text = b"[output lost: the client did not read it in time]\n".to_vec();
             let _ = output.send((true, text)).await;
-            wait_exit(Arc::clone(container), connection).await
+            wait_exit(container, connection).await
         }
         Err(_) => found_exit(container),
     }

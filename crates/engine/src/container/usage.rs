@@ -10,7 +10,7 @@ use skep_types::usage::{NewLimits, Process, Usage};
 
 use super::create::check_restart;
 use super::devices;
-use crate::error::{Result, conflict, internal, invalid};
+use crate::error::{Code, Result, conflict, internal, invalid};
 use crate::{Engine, oci};
 
 /// Share of the host's processes for a container without a limit. Docker's containers get it from systemd (`DefaultTasksMax`).
@@ -77,7 +77,10 @@ impl Engine {
         let _guard = container.ops.lock().await;
         let before = self.supported(&container.info().host);
         let mut host = before.clone();
-        change(&mut host, limits)?;
+        change(&mut host, limits).map_err(|e| match e.code {
+            Code::Conflict => conflict(format!("Cannot update container {}: {}", container.id, e.message)),
+            _ => e,
+        })?;
         let warnings = resources::fit(&mut host, &self.runtime.facts().limits).map_err(invalid)?;
         let disks = devices::disks(&host)?;
         if container.is_running() {

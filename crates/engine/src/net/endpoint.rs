@@ -199,7 +199,8 @@ impl Core {
         let is_used = |name: &String| others.iter().any(|e| e.ifname == *name);
         let ifname = match &settings.name {
             Some(name) if is_used(name) => {
-                let text = format!("the container already has an interface with the name {name}. Choose another one");
+                let text =
+                    format!("error renaming interface to {name:?}: file exists: choose a name that the container does not use");
                 return Err(NetError::Invalid(text));
             }
             Some(name) => name.clone(),

@@ -45,9 +45,10 @@ impl ImageStore {
         if !url.starts_with("http://") && !url.starts_with("https://") {
             return Err(ImageError::invalid("URL", format!("{url}: only http and https are supported")));
         }
+        let parsed = reqwest::Url::parse(&url).map_err(|e| ImageError::invalid("URL", format!("parse {url:?}: {e}")))?;
         let client = if self.may_use_loopback() {
             self.clients()?.plain().clone()
-        } else if url.parse().is_ok_and(|url| outside::has_own_address(&url)) {
+        } else if outside::has_own_address(&parsed) {
             return Err(outside::refusal(&url));
         } else {
             Clients::outside()?

@@ -24,7 +24,9 @@ pub(crate) fn provide_all(trees: &[FilesMount], mapped: Option<&MappedMounts>) -
 pub(crate) fn provide_parts(parts: &[PartMount]) -> Result<(), ShimError> {
     let provide = |part: &PartMount| {
         let source = open_below(open_root(&part.root)?, Path::new(&part.path), OFlags::PATH).map_err(|e| match e {
-            Errno::XDEV => std::io::Error::other("a symlink leads out of the volume"),
+            Errno::XDEV => {
+                std::io::Error::other("path concatenation escapes the base directory: a symlink leads out of the volume")
+            }
             e => e.into(),
         })?;
         attach(&source.into(), &part.at)

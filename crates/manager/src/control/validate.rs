@@ -132,7 +132,7 @@ fn resources(r: &Resources) -> Result<(), ControlError> {
         limits::nano_cpus(signed(cpus)).and_then(|_| limits::memory(signed(memory))).map_err(invalid)?;
     }
     if r.limit_swap.is_some() && r.limit_memory == 0 {
-        return Err(invalid("a limit of swap also needs a memory limit"));
+        return Err(invalid("memory swap provided, but no memory-limit was set"));
     }
     Ok(())
 }

@@ -405,6 +405,7 @@ mod tests {
         assert_eq!((config.uploads, config.attempts, config.shutdown_timeout), (Some(2), Some(7), -1));
         let without = with(&["--feature=cdi=false"], "").expect("accepted");
         assert!(without.cdi_dirs.is_empty() && without.shutdown_timeout == 15);
+        assert!(with(&[], r#"{"cdi-spec-dirs": []}"#).expect("accepted").cdi_dirs.is_empty());
         assert_eq!(config.cdi_dirs, [PathBuf::from("/srv/cdi")]);
         assert_eq!(config.proxies, [("HTTP_PROXY", "http://proxy:80".to_owned()), ("NO_PROXY", "*.lan".to_owned())]);
         let flags = ["--default-ulimit=nofile=1:2", "--default-ulimit", "nproc=3", "--default-shm-size=128m", "--dns=::1"];

@@ -137,7 +137,7 @@ fn attachable_network_addresses_are_released_with_their_container() {
     // Connects a running container that already has other networks.
     let _ = w("run -d --name live busybox:1.28 sleep 100000").ok();
     let _ = w("network connect --alias lively net live").ok();
-    w("network connect net live").fails("endpoint with name live already exists in network net");
+    w("network connect net live").fails("live is already attached to network net");
     w("network connect closed live").fails("network closed not found");
     for name in ["live", "lively"] {
         reaches(&bed, "manager", "base", name, true);

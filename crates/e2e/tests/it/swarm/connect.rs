@@ -189,7 +189,11 @@ fn shared(bed: &Testbed) {
     let _ = d("rm -f third").ok();
     let _ = d("stop -t 0 owner guest").ok();
     let lone = d("start guest");
-    assert!(lone.err.contains(&format!("cannot join network of a non running container: {owner}")), "{}", lone.err);
+    assert!(
+        lone.err.contains("cannot join network namespace of a non running container: container owner is exited"),
+        "{}",
+        lone.err
+    );
     let _ = d("rm -f owner guest other").ok();
     let _ = d("network rm net").ok();
 }

@@ -110,7 +110,7 @@ fn log_drivers_deliver_records_and_docker_logs_reads_them() {
     // If the server is down, the container does not start, and `service ps` shows the reason.
     let down = ["--log-driver", "syslog", "--log-opt", "syslog-address=tcp://127.0.0.1:9"];
     let refused = m(&[&["run", "--rm"][..], &down, &["busybox", "true"]].concat());
-    let text = "failed to initialize logging driver: syslog: dial tcp 127.0.0.1:9: Connection refused";
+    let text = "failed to initialize logging driver: syslog: dial tcp 127.0.0.1:9: connection refused";
     assert!(refused.code != 0 && refused.err.contains(text), "{refused:?}");
     let _ = m(&[&["service", "create", "-d", "--name", "down"][..], &down, &["busybox", "sleep", "1000"]].concat()).ok();
     wait("the reason to be told", || {

@@ -119,7 +119,7 @@ pub(super) fn unused_features(values: &Values) -> Vec<String> {
 
 /// Returns the directories with descriptions of devices.
 pub(super) fn cdi_dirs(values: &Values) -> Vec<PathBuf> {
-    if values.switches("features").get("cdi") == Some(&false) {
+    if values.switches("features").get("cdi") == Some(&false) || values.is_empty_list("cdi-spec-dirs") {
         return Vec::new();
     }
     let given: Vec<PathBuf> = values.list("cdi-spec-dirs").into_iter().map(PathBuf::from).collect();

@@ -211,6 +211,11 @@ impl Values {
         self.given.get(key).map(|g| &g.value).filter(|v| !is_unset(v))
     }
 
+    /// True if the file sets a list to `[]`, which [`Self::get`] does not distinguish from an absent one.
+    pub(super) fn is_empty_list(&self, key: &str) -> bool {
+        self.given.get(key).and_then(|given| given.value.as_array()).is_some_and(Vec::is_empty)
+    }
+
     /// Returns a string.
     pub(super) fn text(&self, key: &str) -> Option<String> {
         self.get(key)?.as_str().map(str::to_owned)
