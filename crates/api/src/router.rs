@@ -126,6 +126,7 @@ pub fn router(app: ApiState) -> Router {
         .route("/skep/v1/image-volumes/{*name}", get(images::volumes))
         .route("/skep/v1/manifests/{*name}", get(images::manifest))
         .route("/skep/v1/images/{*name}", post(swarm_images::fetch))
+        .route("/skep/v1/platforms/{*name}", post(swarm_images::set_platforms))
         .route("/skep/v1/uploads/missing", post(image_uploads::missing))
         .route("/skep/v1/uploads/layers/{digest}", patch(image_uploads::append))
         .route("/skep/v1/uploads/image", post(image_uploads::complete))

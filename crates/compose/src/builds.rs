@@ -22,8 +22,7 @@ const OPTIONS: [(&str, &str); 5] = [
     ("provenance", "--provenance"),
 ];
 /// Lists with the option for each of their items.
-const LISTS: [(&str, &str); 4] =
-    [("no_cache_filter", "--no-cache-filter"), ("tags", "--tag"), ("platforms", "--platform"), ("entitlements", "--allow")];
+const LISTS: [(&str, &str); 3] = [("no_cache_filter", "--no-cache-filter"), ("tags", "--tag"), ("entitlements", "--allow")];
 /// Settings that have no counterpart.
 const UNSUPPORTED: [&str; 2] = ["privileged", "ssh"];
 
@@ -45,6 +44,8 @@ pub struct ServiceBuild {
     pub options: Vec<String>,
     /// Values of `--cache-to`. They are separate from `options`, because previews must not write them.
     pub cache_to: Vec<String>,
+    /// The platforms that the file lists, such as `linux/arm64`.
+    pub platforms: Vec<String>,
     /// Text of the Dockerfile, if the Compose file contains it.
     pub dockerfile: Option<String>,
 }
@@ -87,6 +88,13 @@ impl Project {
                 context: reader.place(text("context").as_deref().unwrap_or(".")),
                 options,
                 cache_to: reader.caches("cache_to").map(|cache| ignoring_errors(&cache)).collect(),
+                platforms: build
+                    .node
+                    .get("platforms")
+                    .into_iter()
+                    .flat_map(YamlNode::items)
+                    .filter_map(YamlNode::scalar)
+                    .collect(),
                 dockerfile: text("dockerfile_inline"),
             });
         }

@@ -136,6 +136,8 @@ pub enum PullPolicy {
     Missing,
     /// Never.
     Never,
+    /// Never, because the manager has just built the image. Its digest is that of this build.
+    Built,
 }
 
 impl PullPolicy {

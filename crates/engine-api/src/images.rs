@@ -40,6 +40,10 @@ pub trait Images: Send + Sync + 'static {
     async fn login(&self, server: &str, auth: RegistryAuth) -> Result<String>;
     /// Returns the digest and the platforms of an image in its registry.
     async fn distribution(&self, reference: &str, auth: RegistryAuth) -> Result<Distribution>;
+    /// Returns the same for the image of this host, whatever a registry has under its name.
+    async fn describe_own(&self, reference: &str) -> Result<Distribution>;
+    /// Lets a name stand for one image for each platform. Gets those from their nodes that this host lacks.
+    async fn set_platforms(&self, reference: &str, images: Vec<PlatformBuild>) -> Result<()>;
 
     /// Loads images from an archive. With platforms, fails if the archive has no image for them.
     async fn load(&self, archive: Upload, platforms: &[String]) -> Result<mpsc::Receiver<Progress>>;
@@ -155,6 +159,17 @@ pub struct ImageStep {
     pub comment: String,
     /// Size of the layer in bytes; 0 if the step created none.
     pub size: u64,
+}
+
+/// An image that was built for a platform.
+#[derive(Debug, Clone)]
+pub struct PlatformBuild {
+    /// As images have it: `arm64`.
+    pub architecture: String,
+    /// ID of the image.
+    pub id: String,
+    /// The node that has built it. `None` for this host.
+    pub node: Option<skep_types::NodeId>,
 }
 
 /// Information about an image in a registry.

@@ -59,7 +59,7 @@ pub use execs::Execs;
 pub use host::{Host, HostInfo};
 pub use images::{
     ContainerImages, Distribution, ImageRules, ImageStep, Images, ImportParameters, LayerPiece, MAX_LAYER_PIECE, MissingLayer,
-    NewImage, Transfer,
+    NewImage, PlatformBuild, Transfer,
 };
 pub use networks::Networks;
 pub use nodes::{SwarmImages, SwarmVolumes, VolumeLink};

@@ -44,13 +44,16 @@ pub(crate) fn shortcomings(task: &Value, service: &Value, swarm: Swarm<'_>, name
     by_reason(lacks).into_iter().chain(others).map(|line| format!("    {line}")).collect()
 }
 
-/// Returns the number of nodes that meet the constraints of a service's spec.
-pub(crate) fn permitted_nodes(spec: &Value, nodes: &[Value]) -> usize {
+/// Returns the nodes that meet the constraints of a service's spec.
+#[must_use]
+pub fn permitted_nodes<'a>(spec: &Value, nodes: &'a [Value]) -> Vec<&'a Value> {
     let constraints = items(spec, "/TaskTemplate/Placement/Constraints").filter_map(Value::as_str);
     let constraints: Vec<String> = constraints.map(str::to_owned).collect();
     let container = program(&spec["TaskTemplate"]["ContainerSpec"]);
-    let allowing = nodes.iter().map(node).filter(|node| node.description.program_refusal(&container).is_none());
-    allowing.filter(|node| skep_plan::constraint::fits_all(&constraints, node)).count()
+    let fits = |node: Node| {
+        node.description.program_refusal(&container).is_none() && skep_plan::constraint::fits_all(&constraints, &node)
+    };
+    nodes.iter().filter(|one| fits(node(one))).collect()
 }
 
 fn number(v: &Value, path: &str) -> u64 {

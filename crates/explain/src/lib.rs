@@ -27,6 +27,7 @@ use skep_units::text::printable;
 pub use backups::{first_backup, not_backed_up};
 pub use describe::{is_busy, service, task};
 pub use failures::{SoleNodes, failures};
+pub use fit::permitted_nodes;
 pub use many::listed;
 pub use names::{Names, name};
 pub use problems::{problems, troubled};

@@ -271,6 +271,16 @@ impl Images for LocalImages {
         Ok(self.store.resolve(reference, &auth).await?)
     }
 
+    async fn describe_own(&self, reference: &str) -> Result<Distribution> {
+        Ok(self.store.describe_own(&Reference::parse(reference).map_err(ImageError::from)?.with_default_tag()).await?)
+    }
+
+    async fn set_platforms(&self, reference: &str, images: Vec<skep_engine_api::PlatformBuild>) -> Result<()> {
+        self.store.set_platforms(reference, images).await?;
+        self.publish("tag", &self.store.get(reference)?.id, &familiar(reference));
+        Ok(())
+    }
+
     async fn load(&self, archive: Upload, platforms: &[String]) -> Result<mpsc::Receiver<Progress>> {
         let platforms = platforms_of(platforms)?;
         Ok(self.background(|images, sender| async move {

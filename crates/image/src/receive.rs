@@ -157,7 +157,7 @@ impl ImageStore {
         if let Some(own) = own {
             return Ok(own.clone());
         }
-        let pin = ImagePin { id: newest.image.id, node: newest.node, named: newest.image.named };
+        let pin = ImagePin::new(newest.image.id, newest.node, newest.image.named);
         self.obtain(&pin, reference).await?;
         if name.digest.is_none() {
             self.tag(&pin.id, reference)?;

@@ -13,10 +13,9 @@ use skep_types::reference::Reference;
 use skep_types::sync::lock;
 use skep_types::{NodeId, Time};
 
-use crate::config::ImageConfig;
-use crate::digest::digest_of;
 use crate::error::{ImageError, Result};
 use crate::index::{Index, full_tag};
+use crate::platform_sets::describe;
 use crate::receive::verify;
 use crate::store::ImageStore;
 
@@ -29,6 +28,11 @@ const MAX_RESOLVED: usize = 64;
 
 fn full_digest(name: &Reference, digest: &str) -> String {
     format!("{}@{digest}", name.name())
+}
+
+/// Returns the name as nodes report it.
+pub(crate) fn full_name(name: &Reference) -> String {
+    name.digest.as_ref().map_or_else(|| full_tag(name), |digest| full_digest(name, digest))
 }
 
 /// Returns the image with a name that no registry has, as far as this host knows.
@@ -50,20 +54,6 @@ fn belongs_to_registry(index: &Index, name: &Reference) -> bool {
     }
 }
 
-fn describe(documents: ImageDocuments) -> Result<Distribution> {
-    let config: ImageConfig =
-        serde_json::from_slice(&documents.config.0).map_err(|e| ImageError::invalid("configuration", e))?;
-    let manifest = documents.manifest.0.to_vec();
-    Ok(Distribution {
-        digest: digest_of(&manifest),
-        media_type: documents.media_type,
-        size: manifest.len() as u64,
-        volumes: Some(config.volumes()),
-        platforms: vec![(config.os, config.architecture)],
-        manifest,
-    })
-}
-
 impl ImageStore {
     /// Describes the manifest that a service gets for a reference. A tag that exists only in the swarm takes precedence over the registry.
     pub(crate) async fn resolve(self: &Arc<Self>, reference: &str, auth: &RegistryAuth) -> Result<Distribution> {
@@ -79,7 +69,7 @@ impl ImageStore {
             return Err(error);
         }
         // Built here under the name of a registry, and not pushed yet.
-        self.documents(&name.to_string()).await.map_or(Err(error), describe)
+        self.describe_own(&name).await.or(Err(error))
     }
 
     /// True if the registry does not have an image because it has not been pushed yet.
@@ -102,8 +92,7 @@ impl ImageStore {
         if self.owner.as_ref().is_some_and(|owner| owner.sees_only_loaded) {
             return Some(Vec::new());
         }
-        let target = name.digest.as_ref().map_or_else(|| full_tag(name), |digest| full_digest(name, digest));
-        nodes.find(&target, None).await.ok()
+        nodes.find(&full_name(name), None).await.ok()
     }
 
     async fn resolve_in_swarm(self: &Arc<Self>, name: &Reference) -> Result<Option<Distribution>> {
@@ -120,8 +109,12 @@ impl ImageStore {
             };
         };
         let named = index.tagged_at.get(&id).copied().unwrap_or_default();
+        let full = full_name(name);
+        let own = self.pin_of(&index, &full, &id, NodeId(0));
+        // Another manager may have built one platform of this name, or have added others to it.
+        let differs = |holder: &ImageHolder| holder.pin(&full).ids().iter().any(|id| !own.ids().contains(id));
         // A digest has the same content everywhere.
-        let others = others.into_iter().filter(|holder| holder.image.id != id && name.digest.is_none());
+        let others = others.into_iter().filter(|holder| name.digest.is_none() && differs(holder));
         match others.max_by_key(|holder| (holder.image.named, holder.ready)) {
             Some(other) if other.image.named > named => {
                 warn(name, ("this node", named), (other.hostname.as_str(), other.image.named));
@@ -131,7 +124,7 @@ impl ImageStore {
                 if let Some(older) = older {
                     warn(name, (older.hostname.as_str(), older.image.named), ("this node", named));
                 }
-                describe(self.documents(&id).await?).map(Some)
+                self.describe_own(name).await.map(Some)
             }
         }
     }
@@ -140,11 +133,14 @@ impl ImageStore {
         // Never asks the registry instead: it may have another image with this name.
         let failed = |cause: String| ImageError::registry("find", name, cause);
         let nodes = self.nodes.get().ok_or_else(|| failed("this host is in no swarm".to_owned()))?;
-        let documents = nodes.documents(&holder, &holder.image.id).await;
-        let documents = documents.map_err(|e| failed(format!("it is on {}: {}", holder.hostname, e.message)))?;
-        let documents =
-            verify(&holder.image.id, documents).map_err(|e| failed(format!("{}: {}", holder.hostname, e.chain())))?;
-        let found = describe(documents.documents)?;
+        let pin = holder.pin(&full_name(name));
+        let mut images = Vec::new();
+        for id in pin.ids() {
+            let documents = nodes.documents(&holder, id).await;
+            let documents = documents.map_err(|e| failed(format!("it is on {}: {}", holder.hostname, e.message)))?;
+            images.push(verify(id, documents).map_err(|e| failed(format!("{}: {}", holder.hostname, e.chain())))?.documents);
+        }
+        let found = describe(images)?;
         if let Some(digest) = name.digest.as_ref().filter(|digest| **digest != found.digest) {
             return Err(failed(format!("the manifest on {} does not have the digest {digest}", holder.hostname)));
         }
@@ -152,7 +148,6 @@ impl ImageStore {
         if resolved.len() >= MAX_RESOLVED {
             resolved.clear();
         }
-        let pin = ImagePin { id: holder.image.id, node: holder.node, named: holder.image.named };
         resolved.insert(full_digest(name, &found.digest), pin);
         Ok(found)
     }
@@ -166,14 +161,18 @@ impl ImageStore {
         let of_owner = || {
             let wanted = full_digest(&name, name.digest.as_ref()?);
             let stored = index.unpublished.iter().find(|stored| crate::owner::original(stored) == wanted)?;
-            index.digests.get(stored)
+            Some((stored.clone(), index.digests.get(stored)?))
         };
-        if let Some(id) = unpublished(&index, &name).or_else(of_owner) {
-            let named = index.tagged_at.get(id).copied().unwrap_or_default();
-            return Some(ImagePin { id: id.clone(), node, named });
+        if let Some((full, id)) = unpublished(&index, &name).map(|id| (full_name(&name), id)).or_else(of_owner) {
+            return Some(self.pin_of(&index, &full, id, node));
         }
         let digest = name.digest.as_ref()?;
         lock(&self.resolved).get(&full_digest(&name, digest)).cloned()
+    }
+
+    fn pin_of(&self, index: &Index, full: &str, id: &str, node: NodeId) -> ImagePin {
+        let named = index.tagged_at.get(id).copied().unwrap_or_default();
+        ImagePin { platforms: index.platforms(full, &self.blobs), ..ImagePin::new(id.to_owned(), node, named) }
     }
 
     /// Returns the manifest and the configuration of an image, whose layers are compressed before.

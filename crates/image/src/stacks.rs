@@ -28,10 +28,10 @@ impl Index {
 
     /// Returns the builds and files that nothing needs. A build with a tag is the latest one, or one that a user has named.
     fn obsolete(&self, is_needed: impl Fn(&String) -> bool, now: Time) -> BTreeSet<String> {
-        let tagged: BTreeSet<&String> = self.tags.values().collect();
+        let tagged: BTreeSet<String> = self.tags.keys().flat_map(|full| self.tagged(full)).collect();
         let is_new =
             |id: &String| tagged.contains(id) && self.tagged_at.get(id).is_some_and(|at| now.since(*at) < BEFORE_DEPLOY);
-        let builds = self.deployed.iter().filter(|id| !tagged.contains(id));
+        let builds = self.deployed.iter().filter(|id| !tagged.contains(*id));
         // A copy may have arrived for a deploy that began after the needs were read.
         let is_requested = |id: &String| self.fetched.get(id).is_some_and(|at| now.since(*at) < crate::clean::REQUESTED);
         builds.chain(self.sent().filter(|id| !is_new(id))).filter(|id| !is_needed(id) && !is_requested(id)).cloned().collect()

@@ -128,7 +128,8 @@ impl ImageStore {
         let known = Index::load(&index_file)?;
         let is_damaged = known.is_none();
         let known = known.unwrap_or_default();
-        let held = watch::Sender::new(Arc::new(known.held(|_, image| files_of(image, &layers))));
+        let held =
+            watch::Sender::new(Arc::new(known.held(|_, image| files_of(image, &layers), |name| known.platforms(name, &blobs))));
         let index = Mutex::new(Arc::new(known));
         let options = Mutex::new(Arc::new(options));
         let cache = Cache::open(&root, &boot);
@@ -218,12 +219,14 @@ impl ImageStore {
         next.drop_outdated_hiding();
         next.unsynced = self.unsynced();
         next.unpublished.retain(|full| next.digests.contains_key(full));
+        next.variants.retain(|full, _| !full.contains('@') || next.digests.contains_key(full));
         if next != *current {
             next.save(&self.index_file)?;
             let before = Arc::clone(&self.held.borrow());
             // The size of an image never changes, and this runs after each change of the index.
             let known = |id: &str| before.iter().find(|image| image.id == id && image.size > 0).map(|image| image.size);
-            let held = next.held(|id, image| known(id).unwrap_or_else(|| files_of(image, &self.layers)));
+            let size = |id: &str, image: &_| known(id).unwrap_or_else(|| files_of(image, &self.layers));
+            let held = next.held(size, |name| next.platforms(name, &self.blobs));
             *lock(&self.index) = Arc::new(next);
             self.held.send_if_modified(|known| {
                 let is_new = **known != held;

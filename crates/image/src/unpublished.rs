@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use skep_types::clock;
-use skep_types::image::{HeldImage, ImagePin, MAX_REPORTED};
+use skep_types::image::{HeldImage, ImagePin, MAX_REPORTED, PlatformImages};
 use skep_types::reference::Reference;
 use skep_types::sync::lock;
 
@@ -76,8 +76,13 @@ impl Index {
         self.digests.insert(full, id);
     }
 
-    /// Returns the images that no registry has, those with the latest tags first. `size` returns the size of an image.
-    pub(crate) fn held(&self, size: impl Fn(&str, &StoredImage) -> u64) -> Vec<HeldImage> {
+    /// Returns the images that no registry has, those with the latest tags first. `size` returns the size of an image, and
+    /// `platforms` the images of a name.
+    pub(crate) fn held(
+        &self,
+        size: impl Fn(&str, &StoredImage) -> u64,
+        platforms: impl Fn(&str) -> PlatformImages,
+    ) -> Vec<HeldImage> {
         let mut found: BTreeMap<&String, Vec<String>> = BTreeMap::new();
         let tags = self.tags.keys().filter_map(|full| Some((full, self.only_here(full)?)));
         let digests = self.unpublished.iter().filter_map(|full| Some((full, self.digests.get(full)?)));
@@ -92,7 +97,7 @@ impl Index {
             id: id.clone(),
             names,
             named: self.tagged_at.get(id).copied().unwrap_or_default(),
-            size: 0,
+            ..HeldImage::default()
         };
         let mut held: Vec<HeldImage> = found.into_iter().map(image).collect();
         // Each build leaves an image without a tag. These must not displace a name that a service may still use.
@@ -100,6 +105,8 @@ impl Index {
         held.truncate(MAX_REPORTED);
         for image in &mut held {
             image.size = self.images.get(&image.id).map_or(0, |stored| size(&image.id, stored));
+            let of_names = image.names.iter().map(|name| (name.clone(), platforms(name)));
+            image.platforms = of_names.filter(|(_, ids)| !ids.is_empty()).collect();
         }
         held
     }
@@ -173,7 +180,7 @@ mod tests {
         index.refer(API, "sha256:1", "old");
         index.tag(&Reference::parse("api:1").expect("valid"), "new", None);
         let held = |index: &Index| {
-            let held = index.held(|_, _| 0);
+            let held = index.held(|_, _| 0, |_| PlatformImages::new());
             held.into_iter().map(|image| format!("{} {}", image.id, image.names.join(" "))).collect::<Vec<_>>()
         };
         assert_eq!(held(&index), [format!("new {API}:1"), format!("old {API}@sha256:1")]);
@@ -187,7 +194,7 @@ mod tests {
     #[test]
     fn only_the_files_of_a_key_are_held_by_their_tag() {
         let [files, build] = ["skep-files:web", "web:1"].map(|name| format!("stack-shop.invalid/docker.io/library/{name}"));
-        let held = index(&[(&files, "files"), (&build, "build")]).held(|_, _| 0);
+        let held = index(&[(&files, "files"), (&build, "build")]).held(|_, _| 0, |_| PlatformImages::new());
         assert_eq!(Vec::from_iter(held.iter().map(|image| &image.id)), ["files"]);
     }
 
@@ -199,6 +206,6 @@ mod tests {
             index.refer("docker.io/library/shop", &id, &id);
             index.tagged_at.insert(id, clock::now());
         }
-        assert_eq!(index.held(|_, _| 0)[0].id, "blog");
+        assert_eq!(index.held(|_, _| 0, |_| PlatformImages::new())[0].id, "blog");
     }
 }

@@ -61,7 +61,8 @@ pub(crate) type NewLists = Vec<(NodeId, Vec<HeldImage>)>;
 
 /// Returns the bytes of an image's ID and names.
 fn text_bytes(image: &HeldImage) -> usize {
-    image.id.len() + image.names.iter().map(|name| name.len() + 8).sum::<usize>()
+    let platforms = image.platforms.iter().flat_map(|(name, ids)| ids.iter().flat_map(<[_; 2]>::from).chain([name]));
+    image.id.len() + image.names.iter().chain(platforms).map(|text| text.len() + 8).sum::<usize>()
 }
 
 impl Images {
@@ -158,8 +159,8 @@ impl Images {
             Some(digest) => format!("{}@{digest}", name.name()),
             None => format!("{}:{}", name.name(), name.tag.as_deref()?),
         };
-        let found = self.find(store, &FindImages { target, ..FindImages::default() }).into_iter().next()?;
-        Some(ImagePin { id: found.image.id, node: found.node, named: found.image.named })
+        let request = FindImages { target, ..FindImages::default() };
+        Some(self.find(store, &request).first()?.pin(&request.target))
     }
 
     /// Sets the image of a service with a new spec. `old` is the service before an update. The request contains the image that the

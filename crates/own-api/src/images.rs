@@ -74,3 +74,24 @@ pub struct StoredImage {
     #[serde(rename = "ID")]
     pub id: String,
 }
+
+/// An image that was built for one platform of a name.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields)]
+pub struct PlatformImage {
+    /// As images have it: `arm64`.
+    pub architecture: String,
+    /// `sha256:…`.
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// ID of the manager that has built it, unless this host has.
+    pub node: Option<String>,
+}
+
+/// The images that a name is to stand for.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields)]
+pub struct PlatformsBody {
+    /// One for each architecture.
+    pub images: Vec<PlatformImage>,
+}

@@ -138,7 +138,7 @@ mod tests {
         let service = |id: u128| {
             let mut spec = ServiceSpec { name: format!("s{id}"), ..ServiceSpec::default() };
             spec.task.container.image = format!("app:{id}");
-            spec.task.image_pin = Some(ImagePin { id: format!("sha256:{id:064x}"), node: NodeId(1), named: Time(1) });
+            spec.task.image_pin = Some(ImagePin::new(format!("sha256:{id:064x}"), NodeId(1), Time(1)));
             Op::PutService(Box::new(Service::new(ServiceId(id), spec, Time(1))))
         };
         let ops = (1..=6).map(node).chain((1..=services).map(service)).collect();

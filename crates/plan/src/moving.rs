@@ -83,7 +83,7 @@ pub fn source_order(store: &Store, state: &VolumeMove, reports: &Reports) -> Opt
 #[must_use]
 pub fn target_order(store: &Store, service: &Service, state: &VolumeMove, reports: &Reports) -> Option<VolumeAction> {
     let receive = || {
-        let image = Box::new(image_order(store, service)?);
+        let image = Box::new(image_order(store, service, state.to)?);
         Some(VolumeAction::Receive { from: state.from, max_bytes: state.free, image })
     };
     match state.step {
@@ -96,13 +96,10 @@ pub fn target_order(store: &Store, service: &Service, state: &VolumeMove, report
     }
 }
 
-/// Returns the image that the next task of a service needs.
-pub(crate) fn image_order(store: &Store, service: &Service) -> Option<ImageOrder> {
-    let spec = store.revision(service.id, service.revision)?;
-    let image = spec.container.image.clone();
-    let pin = spec.image_pin.clone();
-    let registry_auth = spec.registry_auth.clone();
-    Some(ImageOrder { image, pin, registry_auth })
+/// Returns the image that the next task of a service needs on a node.
+pub(crate) fn image_order(store: &Store, service: &Service, node: NodeId) -> Option<ImageOrder> {
+    let spec = store.revision(service.id, service.revision)?.for_node(store.node(node).map(|node| &**node));
+    Some(ImageOrder { image: spec.container.image, pin: spec.image_pin, registry_auth: spec.registry_auth })
 }
 
 fn is_complete(report: Option<&VolumeReport>) -> bool {

@@ -56,7 +56,10 @@ pub fn orders(store: &Store) -> BTreeMap<NodeId, StandbyOrders> {
                     times: settings.times,
                 });
             }
-            all.entry(standby.node).or_default().images.extend(image_order(store, service).map(|image| (standby.id, image)));
+            all.entry(standby.node)
+                .or_default()
+                .images
+                .extend(image_order(store, service, standby.node).map(|image| (standby.id, image)));
         }
     }
     all

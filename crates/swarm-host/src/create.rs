@@ -166,7 +166,7 @@ impl SwarmHost {
         let image = self.images.get(request.image_id.as_ref().unwrap_or(&config.image)).await?;
         task.container.image = image.repo_tags.first().map_or(UNTAGGED, String::as_str).to_owned();
         task.placement.platforms = vec![(image.os, image.architecture)];
-        task.image_pin = self.node.id().map(|node| ImagePin { id: image.id, node, named: image.tagged });
+        task.image_pin = self.node.id().map(|node| ImagePin::new(image.id, node, image.tagged));
         Ok(image.exposed_ports)
     }
 

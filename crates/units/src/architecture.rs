@@ -6,6 +6,8 @@ pub fn architecture(name: &str) -> &str {
     match name {
         "x86_64" | "x86-64" => "amd64",
         "aarch64" => "arm64",
+        "armv6l" | "armv7l" => "arm",
+        "i386" | "i686" => "386",
         other => other,
     }
 }

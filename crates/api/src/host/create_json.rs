@@ -140,7 +140,8 @@ pub(crate) fn restart_policy(mut f: JsonFields) -> Handled<EngineRestart> {
 /// Reads the host-related settings of a container.
 pub(crate) fn host_config(mut f: JsonFields, version: ApiVersion) -> Handled<HostConfig> {
     for (key, limit) in [("IOMaximumBandwidth", "bandwidth"), ("IOMaximumIOps", "IOPs")] {
-        if f.number(key)? != 0 {
+        // Only Windows has these limits, so the schema does not list them.
+        if f.raw(key).is_some_and(|limit| limit.as_u64() > Some(0)) {
             return Err(ApiError::invalid(format!(
                 "invalid option: QoS maximum {limit} configuration is not supported on linux"
             )));

@@ -351,12 +351,25 @@ pub(crate) async fn remove(
     Ok(Json(rows).into_response())
 }
 
-/// Handles `GET /distribution/NAME/json`.
-pub(crate) async fn distribution(State(app): State<ApiState>, Path(path): Path<String>, headers: HeaderMap) -> Handled {
+#[derive(Deserialize)]
+pub(crate) struct DistributionQuery {
+    own: Option<String>,
+}
+
+/// Handles `GET /distribution/NAME/json`. With `own=1`, which Docker does not have, it describes the image of this host.
+pub(crate) async fn distribution(
+    State(app): State<ApiState>,
+    Path(path): Path<String>,
+    QueryFields(query): QueryFields<DistributionQuery>,
+    headers: HeaderMap,
+) -> Handled {
     let Some((name, "json")) = path.rsplit_once('/') else {
         return Err(ApiError::new(Code::NotFound, "page not found"));
     };
-    let found = app.images.distribution(name, auth::credentials(&headers)).await?;
+    let found = match truth(query.own.as_ref()) {
+        true => app.images.describe_own(name).await?,
+        false => app.images.distribution(name, auth::credentials(&headers)).await?,
+    };
     let platforms: Vec<Value> = found.platforms.iter().map(|(os, arch)| json!({"os": os, "architecture": arch})).collect();
     Ok(Json(json!({
         "Descriptor": {"mediaType": found.media_type, "digest": found.digest, "size": found.size},

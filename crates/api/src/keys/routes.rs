@@ -71,6 +71,7 @@ pub(super) fn router(app: ApiState) -> Router {
         .route("/skep/v1/image-volumes/{*name}", get(images::volumes))
         .route("/skep/v1/manifests/{*name}", get(images::manifest))
         .route("/skep/v1/swarm/images", get(swarm_images::list))
+        .route("/skep/v1/platforms/{*name}", post(swarm_images::set_platforms))
         .route("/skep/v1/uploads/missing", post(image_uploads::missing))
         .route("/skep/v1/uploads/layers/{digest}", patch(image_uploads::append))
         .route("/skep/v1/uploads/image", post(image_uploads::complete))

@@ -46,6 +46,7 @@
 //! | `GET /skep/v1/volumes/{name}/move` | | the same for the latest move |
 //! | `DELETE /skep/v1/volumes/{name}/move` | | the same; the move is cancelled |
 //! | `POST /skep/v1/images/{image}` | | `{ID}`: the daemon has got an image that no registry has from another node |
+//! | `POST /skep/v1/platforms/{image}` | `PlatformsBody` | empty: the name stands for these images |
 //! | `POST /skep/v1/uploads/missing` | the configuration of an image; `name` | the layers that this host lacks: `[{DiffID, Offset}]`. `Offset` is the number of uncompressed bytes that have arrived |
 //! | `PATCH /skep/v1/uploads/layers/{DiffID}` | up to 8 MiB of the uncompressed layer, optionally with `Content-Encoding: gzip`; `offset` | empty |
 //! | `POST /skep/v1/uploads/image` | the configuration; `name` | `{ID}`: the layers are verified, and the image has the name |

@@ -4,11 +4,14 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
 use serde::Deserialize;
-use skep_own_api::images::{Builder, Copies, ImageNode, ListedImage, StoredImage};
+use skep_engine_api::PlatformBuild;
+use skep_own_api::images::{Builder, Copies, ImageNode, ListedImage, PlatformImage, PlatformsBody, StoredImage};
 use skep_types::image::{ImageSource, SwarmImage};
 
+use super::request::typed;
 use crate::ApiState;
-use crate::error::Handled;
+use crate::body::{JsonBody, no_content};
+use crate::error::{ApiError, Handled};
 use crate::filters::Filters;
 use crate::host::images::matches_reference;
 use crate::query::QueryFields;
@@ -29,6 +32,18 @@ pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryF
 /// Gets an image of the swarm from another node.
 pub(crate) async fn fetch(State(app): State<ApiState>, Path(name): Path<String>) -> Handled {
     Ok(Json(StoredImage { id: app.images.fetch(&name).await? }).into_response())
+}
+
+/// Lets a name stand for an image for each of several platforms.
+pub(crate) async fn set_platforms(State(app): State<ApiState>, Path(name): Path<String>, body: JsonBody) -> Handled {
+    let read = |PlatformImage { architecture, id, node }| {
+        let parse =
+            |node: String| node.parse().map_err(|_| ApiError::invalid(format!("invalid node {node:?}: use its full ID")));
+        Ok(PlatformBuild { architecture, id, node: node.map(parse).transpose()? })
+    };
+    let PlatformsBody { images } = typed(body)?;
+    app.images.set_platforms(&name, images.into_iter().map(read).collect::<Handled<_>>()?).await?;
+    Ok(no_content())
 }
 
 /// Returns an image with only those of its names that match, or `None` if the image does not match.

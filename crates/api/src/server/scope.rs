@@ -1,5 +1,5 @@
 //! Restricted views of the Engine API for clients on other nodes: the calls for one task's container, read access to a
-//! node's network, load, volumes and events, and the calls that remove, back up and restore its volumes.
+//! node's network, load, volumes and events, and the calls that remove, back up and restore its volumes, and builds.
 //!
 //! Any container name in a path refers to the task's container. Calls that could affect other containers, or the task
 //! itself, are rejected.
@@ -75,7 +75,7 @@ pub(crate) async fn serve_network_to(client: ClientIdentity, app: ApiState, io: 
 }
 
 /// True if a call only reads the description, the events, the load, the volumes or the network's state of a node, or is one of the
-/// commands for volumes. Only managers get this connection, and their tasks can reach the same files.
+/// commands for volumes or builds. Only managers get this connection, and their tasks can reach the same files.
 fn is_node_call(method: &Method, path: &str) -> bool {
     let parts: Vec<&str> = path.split('/').skip(1).collect();
     let is_for_volumes = matches!(
@@ -85,7 +85,9 @@ fn is_node_call(method: &Method, path: &str) -> bool {
             | ("DELETE", ["skep", "v1", "preview-volumes"] | ["skep", "v1", "kept-volumes", _, _])
             | ("POST", ["skep", "v1", "volumes", _, "backup"] | ["skep", "v1", "backups"] | ["skep", "v1", "backups", _])
     );
-    is_for_volumes || method == Method::GET && NODE_READS.contains(&path)
+    let is_for_builds =
+        matches!((method.as_str(), &parts[..]), ("POST", ["skep", "v1", "build"]) | ("GET", ["images", _, .., "json"]));
+    is_for_volumes || is_for_builds || method == Method::GET && NODE_READS.contains(&path)
 }
 
 async fn allow_node_calls(request: Request, next: Next) -> Response {
@@ -93,7 +95,7 @@ async fn allow_node_calls(request: Request, next: Next) -> Response {
         return next.run(request).await;
     }
     let text = format!(
-        "{} {} is not allowed: this connection is only for the events, the load, the volumes and the network state of the node",
+        "{} {} is not allowed: this connection is only for the events, the load, the volumes, the builds and the network state of the node",
         request.method(),
         request.uri().path()
     );

@@ -15,6 +15,7 @@ mod mounts;
 mod pack;
 mod paths;
 mod plan;
+mod platforms;
 mod preview;
 mod select;
 mod send;
@@ -130,7 +131,7 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
     // The mounts and nodes of a service also depend on the others.
     context.unselected = stack.services.extract_if(.., |service| !selected.contains(&service.name)).collect();
     uploads.keep_for(&stack);
-    let outdated = build_images(app, matches, &builds, &before, &mut stack).await?;
+    let outdated = build_images(app, matches, &builds, &before, &mut stack, &mut notes).await?;
     if !builds.is_empty() {
         // A build can take long.
         before = DeployedServices::read(app.client().await?, &name).await?;
@@ -170,6 +171,7 @@ async fn build_images(
     builds: &[ServiceBuild],
     before: &DeployedServices,
     stack: &mut Stack,
+    notes: &mut BTreeMap<String, Vec<String>>,
 ) -> Result<Vec<String>, Failure> {
     if matches.on("no-build") {
         let mut running = build::of_other_owner(app, stack, builds, before).await?;
@@ -181,14 +183,13 @@ async fn build_images(
             .filter(|service| running.contains(&service.image))
             .for_each(|service| service.pull = PullPolicy::Never);
     }
-    let outdated = build::all(app, matches, builds).await?;
+    let outdated = build::all(app, matches, builds, stack, before, notes).await?;
     for service in &mut stack.services {
         if outdated.contains(&service.image) {
             // A dry run has not built this image, and a registry could only have another one with the same name.
             service.pull = PullPolicy::Never;
         } else if !matches.on("no-build") && builds.iter().any(|build| build.image == service.image) {
-            // The policy concerns registries. The lookup of a built image returns the daemon's latest one.
-            service.pull = PullPolicy::Always;
+            service.pull = PullPolicy::Built;
         }
     }
     Ok(outdated)

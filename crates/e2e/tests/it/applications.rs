@@ -5,6 +5,7 @@ mod backups;
 mod images;
 mod keys;
 mod one_host;
+mod platforms;
 mod previews;
 mod recovery;
 mod removal;

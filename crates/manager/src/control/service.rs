@@ -6,6 +6,7 @@ use skep_options::{ServiceOptions, hosts};
 use skep_plan::{allocate, endpoints_compatible, next_revision};
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
+use skep_types::image::{ImagePin, PLATFORMS_FORMAT};
 use skep_types::object::{JobStatus, Service, UpdateState, UpdateStatus, Version};
 use skep_types::reference::is_same_image;
 use skep_types::spec::{PortConfig, Protocol, PublishMode, ServiceMode, ServiceSpec, TaskSpec};
@@ -103,6 +104,7 @@ pub(crate) fn add(
     let (spec, mut ops) = traefik::translate(store, spec, None)?;
     let spec = with_task_options(with_target(store, spec, None), None)?;
     let options = validate::service(store, &spec, None)?;
+    check_platforms(store, &spec)?;
     expiry::check(&spec.labels, None, now)?;
     if store.service_by_name(&spec.name).is_some() {
         let text = format!("name conflicts with an existing object: service {} already exists", spec.name);
@@ -114,6 +116,19 @@ pub(crate) fn add(
     let spec = Arc::new(service.spec.task.clone());
     ops.extend([Op::PutRevision { service: id, revision: 1, spec }, Op::PutService(Box::new(service))]);
     Ok(ops)
+}
+
+/// An older leader would give each node the image of the same platform.
+fn check_platforms(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
+    let has_several = spec.task.image_pin.as_ref().is_some_and(|pin| !pin.platforms.is_empty());
+    let Some(old) = store.managers().find(|node| has_several && node.description.form < PLATFORMS_FORMAT) else {
+        return Ok(());
+    };
+    let (image, manager) = (&spec.task.container.image, store.node_name(old.id));
+    let text = format!(
+        "{image} has several platforms and no registry, which the manager {manager} does not support: upgrade it first"
+    );
+    Err(rpc(Code::FailedPrecondition, text))
 }
 
 /// Gives backups without a target that of the swarm.
@@ -148,8 +163,8 @@ fn same_task(old: &TaskSpec, new: &TaskSpec) -> bool {
         t.container.image.clear();
         t
     };
-    let image = |t: &TaskSpec| t.image_pin.as_ref().map(|pin| pin.id.clone());
-    image(old) == image(new) && is_same_image(&old.container.image, &new.container.image) && strip(old) == strip(new)
+    let [before, after] = [old, new].map(|t| t.image_pin.as_ref().map(ImagePin::ids));
+    before == after && is_same_image(&old.container.image, &new.container.image) && strip(old) == strip(new)
 }
 
 pub(crate) async fn update(
@@ -208,6 +223,7 @@ pub(crate) fn replace_spec(
     let (requested, mut ops) = traefik::translate(store, requested, Some(old.id))?;
     let requested = &with_task_options(with_target(store, requested, Some(&old.spec)), Some(&old.spec))?;
     let options = validate::service(store, requested, Some(old.id))?;
+    check_platforms(store, requested)?;
     expiry::check(&requested.labels, Some(&old.spec.labels), now)?;
     let (mut service, revision) = revise(store, old, requested, &options, rollback, now);
     if service.revision != old.revision {

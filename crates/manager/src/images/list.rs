@@ -80,10 +80,22 @@ fn of_registries(store: &Store) -> Vec<SwarmImage> {
     found.into_iter().map(image).collect()
 }
 
+/// Gives all images of a tag its name. Nodes report it only for the one that it selects there.
+fn with_shared_tags(images: &Arc<Vec<HeldImage>>) -> Arc<Vec<HeldImage>> {
+    let mut out = Arc::clone(images);
+    for (tag, ids) in images.iter().flat_map(|image| &image.platforms).filter(|(name, _)| !name.contains('@')) {
+        let lacks = |image: &&mut HeldImage| ids.values().any(|id| *id == image.id) && !image.names.contains(tag);
+        Arc::make_mut(&mut out).iter_mut().filter(lacks).for_each(|image| image.names.push(tag.clone()));
+    }
+    out
+}
+
 impl Images {
     /// Returns the images that no registry has and that a manager has or a service needs, those with the latest builds first.
     pub(crate) fn list(&self, store: &Store) -> Vec<SwarmImage> {
         let all = Arc::clone(&lock(&self.all));
+        let shared = |node, images| if is_manager(store, node) { with_shared_tags(images) } else { Arc::clone(images) };
+        let all = Vec::from_iter(all.iter().map(|(node, images)| (*node, shared(*node, images))));
         let mut reports = Reports::new();
         for (node, image) in all.iter().flat_map(|(node, images)| images.iter().map(move |image| (*node, image))) {
             reports.entry(&image.id).or_default().push((node, image));
@@ -145,13 +157,13 @@ mod tests {
     fn service(id: u128, image: &str, pin: Option<&str>) -> Service {
         let mut spec = ServiceSpec { name: format!("s{id}"), ..ServiceSpec::default() };
         image.clone_into(&mut spec.task.container.image);
-        spec.task.image_pin = pin.map(|pin| ImagePin { id: pin.to_owned(), node: NodeId(4), named: Time(5) });
+        spec.task.image_pin = pin.map(|pin| ImagePin::new(pin.to_owned(), NodeId(4), Time(5)));
         Service::new(ServiceId(id), spec, Time(1))
     }
 
     fn held(names: &[&str], named: i64) -> HeldImage {
         let names = names.iter().map(|name| format!("docker.io/library/{name}")).collect();
-        HeldImage { id: "one".to_owned(), names, named: Time(named), size: 7 }
+        HeldImage { id: "one".to_owned(), names, named: Time(named), size: 7, ..HeldImage::default() }
     }
 
     #[test]

@@ -29,7 +29,7 @@ fn tables() -> Store {
 
 fn held(id: &str, names: &[&str], named: i64) -> HeldImage {
     let names = names.iter().map(|name| format!("docker.io/library/{name}")).collect();
-    HeldImage { id: id.to_owned(), names, named: Time(named), size: 1 }
+    HeldImage { id: id.to_owned(), names, named: Time(named), size: 1, ..HeldImage::default() }
 }
 
 fn spec(image: &str, force_update: u64) -> TaskSpec {
@@ -86,7 +86,7 @@ fn newest_of_the_request_and_the_reports_is_used() {
     images.take(&store, vec![(BUILDER, vec![held("reported", &["api:1"], 5)])]);
     for (named, expected) in [(4, "reported"), (6, "requested")] {
         let mut task = spec("api:1", 0);
-        task.image_pin = Some(ImagePin { id: "requested".to_owned(), node: BUILDER, named: Time(named) });
+        task.image_pin = Some(ImagePin::new("requested".to_owned(), BUILDER, Time(named)));
         assert_eq!(pinned(&images, &store, None, task).as_deref(), Some(expected));
     }
 }

@@ -14,7 +14,7 @@ pub(super) fn is_equivalent(one: &ServiceSpec, other: &ServiceSpec) -> bool {
 pub(super) fn has_other_build(old: &ServiceSpec, new: &ServiceSpec, is_rollback: bool) -> bool {
     let Some((running, requested)) = old.task.image_pin.as_ref().zip(new.task.image_pin.as_ref()) else { return false };
     old.task.container.image == new.task.container.image
-        && running.id != requested.id
+        && running.ids() != requested.ids()
         && (is_rollback || running.named < requested.named)
 }
 

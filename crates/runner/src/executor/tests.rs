@@ -289,7 +289,7 @@ async fn local_image_is_used_if_the_registry_is_not_reachable() {
 async fn task_gets_the_image_of_its_service_from_other_nodes() {
     let (host, runner) = runner();
     let mut given = assignment(1);
-    given.spec.image_pin = Some(ImagePin { id: "sha256:1".to_owned(), node: NodeId(1), named: skep_types::Time(1) });
+    given.spec.image_pin = Some(ImagePin::new("sha256:1".to_owned(), NodeId(1), skep_types::Time(1)));
     host.no_registry.store(true, Ordering::Relaxed);
     let error = runner.prepare(&given).await.expect_err("no node answers");
     assert_eq!((error.temporary, error.message.as_str()), (true, "the only node with the image is down"));

@@ -156,8 +156,13 @@ impl Lies<'_> {
     fn images(&mut self) -> Vec<HeldImage> {
         let full = |name: &str| if name.contains('/') { name.to_owned() } else { format!("docker.io/library/{name}") };
         let names: Vec<String> = IMAGES.iter().map(|name| full(name)).collect();
-        let image =
-            HeldImage { id: format!("sha256:{:064}", 1), names: names.clone(), named: self.time(), size: self.number() };
+        let image = HeldImage {
+            id: format!("sha256:{:064}", 1),
+            names: names.clone(),
+            named: self.time(),
+            size: self.number(),
+            ..HeldImage::default()
+        };
         vec![HeldImage { id: self.one(&names), names: vec![self.text()], ..image.clone() }, image]
     }
 

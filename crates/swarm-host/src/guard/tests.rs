@@ -240,7 +240,7 @@ fn networks_of_services_need_a_switch() {
 fn images_of_services_cannot_be_removed() {
     let mut store = Store::default();
     for (number, name) in [(1, "api"), (3, "container.build")] {
-        let pin = ImagePin { id: format!("sha256:{number}"), node: NodeId(1), named: Time(0) };
+        let pin = ImagePin::new(format!("sha256:{number}"), NodeId(1), Time(0));
         add(&mut store, number, name, |spec| spec.task.image_pin = Some(pin));
     }
     assert!(images::check_removal(&store, "sha256:1").is_err());

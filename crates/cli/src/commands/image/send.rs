@@ -26,9 +26,6 @@ const PIECE: u64 = 4 << 20;
 const AHEAD: usize = 2;
 /// Level 2 of 9: higher levels take several times as long for a few percent.
 const LEVEL: u32 = 2;
-/// Names of architectures as kernels report them for nodes, and as images have them.
-const ARCHITECTURES: [(&str, &str); 5] =
-    [("x86_64", "amd64"), ("aarch64", "arm64"), ("armv7l", "arm"), ("armv6l", "arm"), ("i686", "386")];
 
 fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
@@ -125,7 +122,7 @@ async fn check_platform(target: &Client, name: &str, architecture: &str) -> Resu
 
 fn has_architecture(nodes: &Value, architecture: &str) -> bool {
     let mut all = nodes.as_array().into_iter().flatten().map(|node| text(&node["Description"]["Platform"]["Architecture"]));
-    all.any(|reported| reported == architecture || ARCHITECTURES.contains(&(reported, architecture)))
+    all.any(|reported| skep_units::architecture(reported) == architecture)
 }
 
 enum TransferError {

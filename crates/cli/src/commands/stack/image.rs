@@ -57,12 +57,10 @@ pub async fn look_up(
     resolve: Resolve,
     send_auth: bool,
 ) -> ResolvedImages {
-    let mut images: Vec<String> =
-        stack.services.iter().filter(|s| needs_lookup(s, current, resolve)).map(|s| s.image.clone()).collect();
-    images.sort();
-    images.dedup();
-    let asked = images.into_iter().map(|image| async move {
-        let found = pin(app, client, &image, send_auth).await;
+    let needed = stack.services.iter().filter(|s| needs_lookup(s, current, resolve));
+    let images: BTreeMap<String, PullPolicy> = needed.map(|s| (s.image.clone(), s.pull)).collect();
+    let asked = images.into_iter().map(|(image, policy)| async move {
+        let found = pin(app, client, &image, policy, send_auth).await;
         Ok((image, found))
     });
     // A failed lookup is a valid result, so this never returns an error.
@@ -78,15 +76,16 @@ fn needs_lookup(service: &skep_compose::StackService, current: &Current, resolve
     let same = plan::service(current, &service.name).is_some_and(|s| s["Spec"]["Labels"][IMAGE] == service.image.as_str());
     match resolve {
         Resolve::Always if service.pull == PullPolicy::Missing => !same,
-        Resolve::Always => service.pull == PullPolicy::Always,
+        Resolve::Always => service.pull != PullPolicy::Never,
         Resolve::Changed => !same,
         // Like Docker's client, this includes images of new services.
         Resolve::Never => false,
     }
 }
 
-async fn pin(app: &App, client: &Client, image: &str, send_auth: bool) -> Result<ResolvedImage, String> {
-    let path = format!("/distribution/{}/json", image.split('/').map(escape).collect::<Vec<_>>().join("/"));
+async fn pin(app: &App, client: &Client, image: &str, policy: PullPolicy, send_auth: bool) -> Result<ResolvedImage, String> {
+    let own = if policy == PullPolicy::Built { "?own=1" } else { "" };
+    let path = format!("/distribution/{}/json{own}", image.split('/').map(escape).collect::<Vec<_>>().join("/"));
     let header = send_auth.then(|| auth::header(&app.config, image));
     let headers: Vec<(&str, &str)> = header.iter().map(|h| ("X-Registry-Auth", h.as_str())).collect();
     let found = client.call_with("GET", &path, &headers, None).await.map_err(|e| e.to_string())?;

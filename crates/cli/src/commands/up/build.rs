@@ -1,19 +1,21 @@
 //! Builds the images of a Compose file: on the manager, or with `--build-here` on this computer.
 
+use std::collections::BTreeMap;
 use std::process::Stdio;
 use std::time::UNIX_EPOCH;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use skep_compose::{ServiceBuild, Stack};
-use skep_own_api::images::ListedImage;
+use skep_own_api::images::{ListedImage, PlatformImage, PlatformsBody};
 use skep_units::date::parse;
 use tokio::io::AsyncWriteExt;
 
+use super::platforms::{BuildTarget, SwarmPlatforms};
 use super::sources;
 use super::start::DeployedServices;
 use crate::app::{App, Failure};
 use crate::commands::build;
-use crate::commands::image::send;
+use crate::commands::image::{pull, send};
 use crate::commands::stack::history;
 use crate::commands::stack::plan::IMAGE;
 use crate::grammar::Matches;
@@ -35,8 +37,15 @@ pub(super) fn check_options(matches: &Matches) -> Result<(), Failure> {
 }
 
 /// Builds the images, one after the other: they share the cache and the processors. With `--dry-run`, returns those that a build would
-/// replace.
-pub(super) async fn all(app: &App, matches: &Matches, builds: &[ServiceBuild]) -> Result<Vec<String>, Failure> {
+/// replace. `notes` gets lines of the plan, by service.
+pub(super) async fn all(
+    app: &App,
+    matches: &Matches,
+    builds: &[ServiceBuild],
+    stack: &Stack,
+    deployed: &DeployedServices,
+    notes: &mut BTreeMap<String, Vec<String>>,
+) -> Result<Vec<String>, Failure> {
     if matches.on("no-build") || builds.is_empty() {
         return Ok(Vec::new());
     }
@@ -50,24 +59,102 @@ pub(super) async fn all(app: &App, matches: &Matches, builds: &[ServiceBuild]) -
     if matches.on("dry-run") {
         return sources::outdated(app, builds).await;
     }
+    let swarm = SwarmPlatforms::read(app).await?;
     for build in builds {
-        let ServiceBuild { service, image, context, position, .. } = build;
-        let failed = |what: &str, e: Failure| {
-            Failure::new(format!("{}\n{position}: service {service} cannot be {what}. Nothing was deployed", e.message))
-        };
+        let ServiceBuild { service, image, position, .. } = build;
+        let users = || stack.services.iter().filter(|one| one.image == *image);
+        let targets = swarm.targets(build, users().map(|one| (&one.body, deployed.spec(&one.name))))?;
         let before = sources::image_id(app, image).await?;
-        print(&format!("Building {service} from {context}\n"))?;
-        let built = match &engine {
-            None => with_skep(app, build).await.map_err(|e| failed("built", e))?,
-            Some(engine) => {
-                with_any(engine, build).await.map_err(|e| failed("built", e))?;
-                send::send(engine, app, image).await.map_err(|e| failed("sent", e))?
-            }
-        };
+        let builder = ImageBuilder { app, engine: engine.as_ref(), swarm: &swarm, build };
+        let missing = builder.all_platforms(&targets).await.map_err(|Failure { message, .. }| {
+            Failure::new(format!("{message}\n{position}: service {service} cannot be built. Nothing was deployed"))
+        })?;
+        for BuildTarget { platform, nodes, .. } in missing {
+            let nodes = skep_explain::listed(&Vec::from_iter(nodes.clone()));
+            let note = format!("cannot run on {nodes}: its image was not built for {platform}");
+            users().for_each(|one| notes.entry(one.name.clone()).or_default().push(note.clone()));
+        }
+        let built =
+            sources::image_id(app, image).await?.ok_or_else(|| format!("{image} was removed after its build: try again"))?;
         let result = if before.as_ref() == Some(&built) { "is unchanged" } else { "is new" };
         print(&format!("Image {image} {result} ({})\n", short_id(&built)))?;
     }
     Ok(Vec::new())
+}
+
+/// Builds the image of one service.
+struct ImageBuilder<'a> {
+    app: &'a App,
+    /// The engine of `--build-here`.
+    engine: Option<&'a App>,
+    swarm: &'a SwarmPlatforms,
+    build: &'a ServiceBuild,
+}
+
+impl ImageBuilder<'_> {
+    /// Lets the name of the image stand for a new build for each target. Returns those that have failed and are not required.
+    async fn all_platforms<'t>(&self, targets: &'t [BuildTarget]) -> Result<Vec<&'t BuildTarget>, Failure> {
+        let ServiceBuild { service, context, .. } = self.build;
+        if self.engine.is_none() && matches!(targets, [only] if only.is_default) {
+            print(&format!("Building {service} from {context}\n"))?;
+            return with_skep(self.app, self.build).await.map(|_| Vec::new());
+        }
+        let mut body = PlatformsBody { images: Vec::new() };
+        let mut missing = Vec::new();
+        for target in targets {
+            let mut next = body.clone();
+            let built = async {
+                next.images.push(self.one_platform(target).await?);
+                self.name(&next).await
+            };
+            match built.await {
+                Ok(()) => body = next,
+                Err(failure) => {
+                    // The failed build may have taken the name.
+                    if !body.images.is_empty() {
+                        self.name(&body).await?;
+                    }
+                    let text = format!("{}\n{}", failure.message, target.advice(service));
+                    if target.is_required {
+                        return Err(if targets.len() > 1 { Failure::new(text) } else { failure });
+                    }
+                    warn(&text);
+                    missing.push(target);
+                }
+            }
+        }
+        Ok(missing)
+    }
+
+    async fn one_platform(&self, target: &BuildTarget) -> Result<PlatformImage, Failure> {
+        let ServiceBuild { service, image, context, .. } = self.build;
+        let mut build = self.build.clone();
+        build.options.extend(["--platform".to_owned(), target.platform.clone()]);
+        if !target.is_first {
+            // A cache has the steps of one platform.
+            build.cache_to.clear();
+        }
+        let manager = if self.engine.is_some() { None } else { self.swarm.builder(self.app, target).await };
+        let place = manager.as_ref().map_or_else(String::new, |manager| format!(" on {}", manager.hostname));
+        print(&format!("Building {service} from {context} for {}{place}\n", target.platform))?;
+        let id = match (self.engine, &manager) {
+            (Some(engine), _) => {
+                with_any(engine, &build).await?;
+                send::send(engine, self.app, image).await?
+            }
+            (None, Some(manager)) => with_skep(&manager.app, &build).await?,
+            (None, None) => with_skep(self.app, &build).await?,
+        };
+        Ok(PlatformImage { architecture: target.architecture.clone(), id, node: manager.map(|manager| manager.id) })
+    }
+
+    async fn name(&self, body: &PlatformsBody) -> Result<(), Failure> {
+        if !self.swarm.supports_several() {
+            return Ok(());
+        }
+        let path = format!("/skep/v1/platforms/{}", pull::path(&self.build.image));
+        Ok(self.app.unversioned().call("POST", &path, Some(&json!(body))).await.map(drop)?)
+    }
 }
 
 /// For `--no-build`: returns the images whose last build is that of another owner, such as the key of a pipeline. Their names stand for an
