@@ -42,7 +42,6 @@ pub(crate) static HEALTH_CONFIG: Schema = plain("Interval Retries StartInterval 
 pub(crate) static HOST_CONFIG: Schema = Schema {
     supported: "Annotations AutoRemove Binds BlkioWeight CapAdd CapDrop CgroupParent CgroupnsMode ConsoleSize CpuPeriod CpuQuota CpuRealtimePeriod \
                 CpuRealtimeRuntime CpuShares CpusetCpus CpusetMems DeviceCgroupRules Dns DnsOptions DnsSearch ExtraHosts GroupAdd Init \
-                IOMaximumBandwidth IOMaximumIOps \
                 IpcMode Isolation Links MaskedPaths Memory MemoryReservation MemorySwap MemorySwappiness NanoCpus NetworkMode OomKillDisable \
                 OomScoreAdj PidMode PidsLimit Privileged PublishAllPorts ReadonlyPaths ReadonlyRootfs Runtime SecurityOpt ShmSize Sysctls Tmpfs UTSMode UsernsMode VolumeDriver VolumesFrom",
     objects: &[
