@@ -202,6 +202,8 @@ implement!(Images {
     fn push(Transfer) -> ApiResult<mpsc::Receiver<Progress>>;
     fn login(&str, RegistryAuth) -> ApiResult<String>;
     fn distribution(&str, RegistryAuth) -> ApiResult<Distribution>;
+    fn describe_own(&str) -> ApiResult<Distribution>;
+    fn set_platforms(&str, Vec<skep_engine_api::PlatformBuild>) -> ApiResult<()>;
     fn save(Vec<String>, &[String]) -> ApiResult<Archive>;
     fn missing_layers(Vec<u8>, &str) -> ApiResult<Vec<MissingLayer>>;
     fn append_layer(LayerPiece) -> ApiResult<()>;

@@ -95,7 +95,7 @@ fn last_result(service: &Value) -> Option<String> {
 /// Returns a line for a job whose next run would wait without end.
 pub(crate) fn without_node(service: &Value, nodes: &[Value]) -> Option<String> {
     let is_excluded =
-        is_idle(service) && !is_paused(service) && !nodes.is_empty() && permitted_nodes(&service["Spec"], nodes).len() == 0;
+        is_idle(service) && !is_paused(service) && !nodes.is_empty() && permitted_nodes(&service["Spec"], nodes).is_empty();
     is_excluded
         .then(|| "  Its next run cannot start, because no node meets its constraints: change them, or label a node.".to_owned())
 }

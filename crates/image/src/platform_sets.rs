@@ -139,3 +139,57 @@ impl ImageStore {
         })?)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use skep_types::NodeId;
+
+    use super::*;
+    use crate::{ImageOwner, ImageParts, RegistryOptions};
+
+    /// Stores an image without layers.
+    fn build(store: &Arc<ImageStore>, architecture: &str, author: &str) -> PlatformBuild {
+        let config = json!({"os": "linux", "architecture": architecture, "author": author}).to_string().into_bytes();
+        let bundle = store.bundle(&[ImageParts { config, layers: Vec::new() }]).unwrap();
+        bundle.keep(&[format!("{author}:{architecture}")]).unwrap();
+        PlatformBuild { architecture: architecture.to_owned(), id: bundle.id().to_owned(), node: None }
+    }
+
+    #[tokio::test]
+    async fn digest_keeps_its_images_when_one_platform_is_built_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let admin = ImageStore::open(dir.path(), RegistryOptions::default()).unwrap();
+        let key = admin.for_owner(ImageOwner { name: "key".into(), sees_only_loaded: true, may_use_loopback: false });
+        for (store, author) in [(&admin, "admin"), (&key, "key")] {
+            let amd64 = build(store, "amd64", author);
+            let mut versions = Vec::new();
+            for arm64 in ["old", "new"].map(|version| build(store, "arm64", &format!("{author}-{version}"))) {
+                store.set_platforms("web:1", vec![arm64.clone(), amd64.clone()]).await.unwrap();
+                let found = store.describe_own(&Reference::parse("web:1").unwrap()).await.unwrap();
+                versions.push((format!("web:1@{}", found.digest), arm64.id));
+            }
+            for (reference, arm64) in versions {
+                assert_eq!(admin.pin(&reference, NodeId(1)).unwrap().ids(), [&amd64.id, &arm64], "{author}");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn name_gets_no_image_of_another_platform_or_owner() {
+        let dir = tempfile::tempdir().unwrap();
+        let admin = ImageStore::open(dir.path(), RegistryOptions::default()).unwrap();
+        let key = admin.for_owner(ImageOwner { name: "key".into(), sees_only_loaded: true, may_use_loopback: false });
+        let own = build(&admin, "amd64", "admin");
+        for (store, images, code) in [
+            (&admin, vec![], Code::InvalidArgument),
+            (&admin, vec![own.clone(), own.clone()], Code::InvalidArgument),
+            (&admin, vec![PlatformBuild { architecture: "arm64".to_owned(), ..own.clone() }], Code::InvalidArgument),
+            (&key, vec![own.clone()], Code::NotFound),
+            (&key, vec![PlatformBuild { node: Some(NodeId(1)), ..own.clone() }], Code::PermissionDenied),
+        ] {
+            assert_eq!(store.set_platforms("web:1", images).await.map_err(|error| error.code), Err(code));
+            assert!(store.get("web:1").is_err());
+        }
+    }
+}

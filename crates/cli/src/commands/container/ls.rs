@@ -111,7 +111,7 @@ fn rows(containers: &[Value], no_trunc: bool) -> Vec<Value> {
             "Image": image, "Command": format!("\"{command}\""), "CreatedAt": plain(created), "RunningFor": ago(created),
             "Status": text("Status"), "State": text("State"), "Ports": ports(&container["Ports"]), "Names": names(container, !no_trunc), "Size": sizes,
             "Labels": list::labels(&container["Labels"]), "Mounts": mounts.join(","), "LocalVolumes": local.to_string(),
-            "Networks": networks.unwrap_or_default(), "Platform": Value::Null,
+            "Networks": networks.unwrap_or_default(), "Platform": container["ImageManifestDescriptor"]["platform"],
         })
     };
     containers.iter().map(row).collect()
