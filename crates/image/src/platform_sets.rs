@@ -146,12 +146,13 @@ mod tests {
     use skep_types::NodeId;
 
     use super::*;
+    use crate::bundle::Bundler;
     use crate::{ImageOwner, ImageParts, RegistryOptions};
 
     /// Stores an image without layers.
     fn build(store: &Arc<ImageStore>, architecture: &str, author: &str) -> PlatformBuild {
         let config = json!({"os": "linux", "architecture": architecture, "author": author}).to_string().into_bytes();
-        let bundle = store.bundle(&[ImageParts { config, layers: Vec::new() }]).unwrap();
+        let bundle = Bundler::new(store).images(&[ImageParts { config, layers: Vec::new(), attestation: None }]).unwrap();
         bundle.keep(&[format!("{author}:{architecture}")]).unwrap();
         PlatformBuild { architecture: architecture.to_owned(), id: bundle.id().to_owned(), node: None }
     }
