@@ -44,6 +44,8 @@ pub struct ServiceBuild {
     pub options: Vec<String>,
     /// Values of `--cache-to`. They are separate from `options`, because previews must not write them.
     pub cache_to: Vec<String>,
+    /// Further names of the image. `options` has them, too.
+    pub tags: Vec<String>,
     /// The platforms that the file lists, such as `linux/arm64`.
     pub platforms: Vec<String>,
     /// Text of the Dockerfile, if the Compose file contains it.
@@ -81,6 +83,7 @@ impl Project {
             };
             let options = reader.options(&image, &mut report);
             let text = |name: &str| build.node.get(name).and_then(YamlNode::str).map(str::to_owned);
+            let list = |name| build.node.get(name).into_iter().flat_map(YamlNode::items).filter_map(YamlNode::scalar).collect();
             builds.push(ServiceBuild {
                 service: key.clone(),
                 image,
@@ -88,13 +91,8 @@ impl Project {
                 context: reader.place(text("context").as_deref().unwrap_or(".")),
                 options,
                 cache_to: reader.caches("cache_to").map(|cache| ignoring_errors(&cache)).collect(),
-                platforms: build
-                    .node
-                    .get("platforms")
-                    .into_iter()
-                    .flat_map(YamlNode::items)
-                    .filter_map(YamlNode::scalar)
-                    .collect(),
+                tags: list("tags"),
+                platforms: list("platforms"),
                 dockerfile: text("dockerfile_inline"),
             });
         }

@@ -67,7 +67,8 @@ pub(super) async fn all(
         let before = sources::image_id(app, image).await?;
         let builder = ImageBuilder { app, engine: engine.as_ref(), swarm: &swarm, build };
         let missing = builder.all_platforms(&targets).await.map_err(|Failure { message, .. }| {
-            Failure::new(format!("{message}\n{position}: service {service} cannot be built. Nothing was deployed"))
+            let work = if engine.is_some() { "built and sent" } else { "built" };
+            Failure::new(format!("{message}\n{position}: service {service} cannot be {work}. Nothing was deployed"))
         })?;
         for BuildTarget { platform, nodes, .. } in missing {
             let nodes = skep_explain::listed(&Vec::from_iter(nodes.clone()));
@@ -104,7 +105,7 @@ impl ImageBuilder<'_> {
         for target in targets {
             let mut next = body.clone();
             let built = async {
-                next.images.push(self.one_platform(target).await?);
+                next.images.push(self.one_platform(target, body.images.is_empty()).await?);
                 self.name(&next).await
             };
             match built.await {
@@ -126,11 +127,11 @@ impl ImageBuilder<'_> {
         Ok(missing)
     }
 
-    async fn one_platform(&self, target: &BuildTarget) -> Result<PlatformImage, Failure> {
+    async fn one_platform(&self, target: &BuildTarget, is_first: bool) -> Result<PlatformImage, Failure> {
         let ServiceBuild { service, image, context, .. } = self.build;
         let mut build = self.build.clone();
         build.options.extend(["--platform".to_owned(), target.platform.clone()]);
-        if !target.is_first {
+        if !is_first {
             // A cache has the steps of one platform.
             build.cache_to.clear();
         }
@@ -152,8 +153,13 @@ impl ImageBuilder<'_> {
         if !self.swarm.supports_several() {
             return Ok(());
         }
-        let path = format!("/skep/v1/platforms/{}", pull::path(&self.build.image));
-        Ok(self.app.unversioned().call("POST", &path, Some(&json!(body))).await.map(drop)?)
+        // With `--build-here`, further names stay on this computer.
+        let tags = if self.engine.is_some() { &[][..] } else { &self.build.tags };
+        for name in std::iter::once(&self.build.image).chain(tags) {
+            let path = format!("/skep/v1/platforms/{}", pull::path(name));
+            self.app.unversioned().call("POST", &path, Some(&json!(body))).await?;
+        }
+        Ok(())
     }
 }
 

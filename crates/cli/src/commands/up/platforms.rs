@@ -22,7 +22,6 @@ pub(super) struct BuildTarget {
     pub(super) nodes: BTreeSet<String>,
     /// True if the manager of the command builds for it without `--platform`.
     pub(super) is_default: bool,
-    pub(super) is_first: bool,
     /// False if the service can be deployed without it: no file names it, and the service does not have it yet.
     pub(super) is_required: bool,
 }
@@ -121,7 +120,6 @@ impl SwarmPlatforms {
             }
             targets.truncate(1);
         }
-        targets[0].is_first = true;
         targets[0].is_required = true;
         Ok(targets)
     }
@@ -149,7 +147,6 @@ impl SwarmPlatforms {
             architecture: architecture.to_owned(),
             nodes: BTreeSet::new(),
             is_default: architecture == self.own.architecture,
-            is_first: false,
             is_required,
         }
     }
@@ -192,6 +189,7 @@ mod tests {
             context: String::new(),
             options: Vec::new(),
             cache_to: Vec::new(),
+            tags: Vec::new(),
             platforms: listed.iter().map(|&text| text.to_owned()).collect(),
             dockerfile: None,
         };

@@ -8,7 +8,8 @@ use skep_testkit::registry::Registry;
 use super::Project;
 use crate::swarm::needs;
 
-const GLOBAL: &str = "services: {web: {build: app, command: /bin/sleep 9999, stop_signal: KILL, deploy: {mode: global, update_config: {monitor: 1s}}}}";
+const GLOBAL: &str = "services: {web: {build: {context: app, tags: [copy]}, command: /bin/sleep 9999, stop_signal: KILL, \
+                      deploy: {mode: global, update_config: {monitor: 1s}}}}";
 const DOCKERFILE: &str = "FROM --platform=$BUILDPLATFORM busybox:1.28 AS files\nARG TARGETARCH\nCOPY version /\n\
                           RUN echo -n \" $TARGETARCH\" >> /version && ! grep \"^broken.*386\" /version\n\
                           FROM scratch\nCOPY --from=files / /\n";
@@ -43,6 +44,10 @@ fn build_runs_on_all_platforms_of_the_swarm() {
     let _ = shop.skep("down --yes").ok();
     let _ = up("1").ok();
     assert_eq!(versions(&shop, both), ["1 amd64", "1 386"]);
+    for platform in ["amd64", "386"] {
+        let copy = shop.skep(&format!("run --rm --platform linux/{platform} copy /bin/cat /version")).ok();
+        assert_eq!(copy, format!("1 {platform}"));
+    }
     shop.bed.await_text("manager", "skep image ls --swarm | grep -c 'shop-web:latest.*built on manager'", "2");
     for options in ["", "--no-build"] {
         assert!(shop.up(GLOBAL, options).ok().contains("up to date"), "{options}");
