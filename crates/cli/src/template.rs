@@ -69,8 +69,8 @@ impl Template {
     ///
     /// # Errors
     /// Fails as [`Template::run`] does.
-    pub fn run_typed(&self, value: &Value, types: &dyn Types) -> Result<String, FormatError> {
-        eval::run(&self.nodes, &self.text, value, &no_methods, Some(types), false)
+    pub fn run_typed(&self, value: &Value, methods: &Methods<'_>, types: &dyn Types) -> Result<String, FormatError> {
+        eval::run(&self.nodes, &self.text, value, methods, Some(types), false)
     }
 
     /// Runs the template on the headings of a table. All fields are strings, and `range` over a field has no items.

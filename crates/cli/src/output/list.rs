@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 use super::typed::Typed;
 use super::{print, table};
 use crate::app::Failure;
-use crate::template::{self, FormatError, Template};
+use crate::template::{self, FormatError, Template, Types};
 
 /// A column: its field name in templates, and its heading.
 pub type Column = (&'static str, &'static str);
@@ -128,7 +128,7 @@ impl List<'_> {
     /// # Errors
     /// Fails if the template is invalid or uses an unknown field.
     pub fn render(&self, format: &str, quiet: bool) -> Result<String, Failure> {
-        let run = |t: &Template, row: &Value| t.run(row, &methods(row)).map_err(template_error);
+        let run = |t: &Template, row: &Value| t.run_typed(row, &methods(row), &RowTypes).map_err(template_error);
         let mut out = String::new();
         match self.style(format, quiet)? {
             Style::Json => {
@@ -190,6 +190,20 @@ fn methods(row: &Value) -> impl Fn(&str, &[Value]) -> Option<Value> + '_ {
     }
 }
 
+/// The types of the fields of rows.
+struct RowTypes;
+
+impl Types for RowTypes {
+    fn json(&self, value: &Value) -> String {
+        go_json(value)
+    }
+
+    fn printed(&self, field: &str, value: &Value) -> Option<Value> {
+        let parts = ["os", "architecture", "variant"].iter().filter_map(|part| value[part].as_str());
+        (field == "Platform" && value.is_object()).then(|| Vec::from_iter(parts).join("/").into())
+    }
+}
+
 /// Formats JSON on one line like Go's encoder, which escapes characters with a meaning in HTML.
 #[must_use]
 pub fn go_json(value: &Value) -> String {
@@ -227,7 +241,7 @@ pub fn apply(format: &str, value: &Value) -> Result<String, Failure> {
 /// # Errors
 /// Fails if the object does not have a field that the template uses.
 pub fn apply_typed(template: &Template, value: &Value, types: &Typed) -> Result<String, Failure> {
-    template.run_typed(value, types).map_err(template_error)
+    template.run_typed(value, &template::no_methods, types).map_err(template_error)
 }
 
 /// Parses a template.
@@ -260,6 +274,13 @@ mod tests {
             columns: &[("ID", "ID"), ("Name", "NAME"), ("Labels", "LABELS")],
             rows: vec![json!({"ID": "abc", "Name": "web", "Labels": "com.x.role=db,b=2"})],
         }
+    }
+
+    #[test]
+    fn platform_is_printed_as_its_name() {
+        let list = List { rows: vec![json!({"Platform": {"architecture": "arm", "os": "linux", "variant": "v7"}})], ..list() };
+        assert_eq!(list.render("{{.Platform}}", false).unwrap(), "linux/arm/v7\n");
+        assert!(list.render("{{json .Platform}}", false).unwrap().starts_with("{\"architecture\""));
     }
 
     #[test]
