@@ -326,7 +326,7 @@ fn failure(message: &str, code: Option<i32>) -> Value {
             let command = serde_json::from_str(&format!("\"{command}\"")).unwrap_or_else(|_| command.to_owned());
             format!("The command '{command}' returned a non-zero code: {code}")
         }
-        None => message.to_owned(),
+        None => crate::error::for_client(message),
     };
     let mut detail = json!({"message": text});
     if let Some(code) = code {
@@ -429,6 +429,7 @@ mod tests {
         let error = last.last().expect("an error");
         assert_eq!(error["error"], "The command '/bin/sh -c echo \"x\"' returned a non-zero code: 7");
         assert_eq!(error["errorDetail"]["code"], 7);
+        assert_eq!(failure("copy a: File exists (os error 17)", None)["error"], "copy a: file exists");
     }
 
     #[test]

@@ -13,7 +13,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use crate::ApiState;
 use crate::body::{json_lines, upload};
-use crate::error::{ApiError, Handled};
+use crate::error::{ApiError, Handled, for_client};
 use crate::own::drain::{SharedBody, drain_after};
 use crate::server::hijack::Hijack;
 
@@ -112,6 +112,9 @@ fn line(message: BuildMessage, quiet: bool) -> Option<Value> {
         BuildMessage::Built(image) if image.is_empty() => None,
         BuildMessage::Built(image) if quiet => Some(json!({"stream": format!("{image}\n")})),
         BuildMessage::Built(image) => Some(json!({"id": "moby.image.id", "aux": {"ID": image}})),
-        BuildMessage::Failed(text) => Some(json!({"errorDetail": {"message": text}, "error": text})),
+        BuildMessage::Failed(text) => {
+            let text = for_client(&text);
+            Some(json!({"errorDetail": {"message": text}, "error": text}))
+        }
     }
 }
