@@ -130,7 +130,7 @@ mod long {
         assert!(ok(w, "node4", "sha256sum < /usr/local/bin/skep").starts_with(&digest));
 
         fails(w, LAPTOP, "skep host add --new prod root@192.0.2.13", &["it exists, and leads to ssh://root@192.0.2.12"]);
-        fails(w, LAPTOP, "skep host add --new other root@192.0.2.13", &["it belongs to another swarm"]);
+        fails(w, LAPTOP, "skep host add --new other root@192.0.2.13", &["it already belongs to another swarm"]);
         ok(w, LAPTOP, "echo newer >> site/skep; (cd site; sha256sum skep > SHA256SUMS)");
         assert!(ok(w, LAPTOP, "skep host upgrade --package site/skep node4").contains("node4: upgraded"));
         assert_eq!(ok(w, "node4", "sha256sum < /usr/local/bin/skep"), ok(w, LAPTOP, "sha256sum < site/skep"));
