@@ -60,6 +60,8 @@ pub struct SwarmHost {
     publishing: Arc<tokio::sync::Mutex<()>>,
     /// The gateway of the node on which the clients run, if they are containers with a mounted socket.
     client_gateway: Option<Ipv4Addr>,
+    /// The node of these clients.
+    client_node: Option<skep_types::NodeId>,
 }
 
 impl SwarmHost {
@@ -83,6 +85,7 @@ impl SwarmHost {
             events: Arc::default(),
             publishing: Arc::default(),
             client_gateway: None,
+            client_node: None,
         }
     }
 

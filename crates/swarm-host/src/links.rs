@@ -85,6 +85,10 @@ impl SwarmHost {
                 return Ok(Arc::clone(link));
             }
             let link = Arc::new(Link { channel: Channel::connect(self.tunnel(node).await?).await?, list: Default::default() });
+            if let Some(own) = self.node.id() {
+                // A node of 0.2.0 rejects the call, and has one socket for all managers. If the tunnel is broken, the next call fails.
+                let _ = link.call::<()>(Call::Introduce(own)).await;
+            }
             tokio::spawn(Arc::clone(&self.events).follow_node(node, Arc::clone(&link)));
             tokio::spawn(self.clone().resume(node, Arc::clone(&link)));
             Ok(Arc::clone(slot.insert(link)))
@@ -142,7 +146,7 @@ impl SwarmHost {
         loop {
             let kept = match (self.link(node).await, &socket) {
                 (Ok(link), Some(app)) => {
-                    let app = self.seen_from(&link, app).await;
+                    let app = self.seen_from(node, &link, app).await;
                     socket::serve(link, app).await
                 }
                 (opened, _) => opened.map(drop),

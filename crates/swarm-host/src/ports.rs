@@ -3,6 +3,7 @@
 
 use std::net::IpAddr;
 
+use futures_util::future::join3;
 use skep_engine_api::Result;
 use skep_state::Store;
 use skep_types::container::{ContainerState, CreateContainer, PortMap};
@@ -11,11 +12,12 @@ use skep_types::dataplane::DataPlane;
 use skep_types::sharing::other_container;
 use skep_types::spec::{PortConfig, Protocol, PublishMode};
 use skep_types::swarm_host::JobChange;
+use skep_types::{NodeId, TaskId};
 
 use crate::jobs::{Job, REPORTED, as_named};
 use crate::listeners::BusyPorts;
-use crate::protocol::ContainerCall;
-use crate::{SwarmHost, invalid};
+use crate::protocol::{Call, ContainerCall};
+use crate::{NodeServer, SwarmHost, invalid};
 
 fn ingress(protocol: Protocol, target: u16) -> PortConfig {
     PortConfig { name: String::new(), protocol, target, published: 0, mode: PublishMode::Ingress, host_ip: None }
@@ -77,7 +79,7 @@ fn holders(store: &Store, job: &Job, ports: &[PortConfig]) -> Vec<Job> {
 }
 
 impl SwarmHost {
-    /// Makes a call that starts a container. Before it, the ports lead to the container from this host, which clients connect to.
+    /// Makes a call that starts a container. Before it, the ports lead to the container from this host, from its own, and from that of the client.
     pub(crate) async fn start_published(&self, target: &str, call: ContainerCall) -> Result<()> {
         let mut job = self.job(target).await?;
         self.provide_default_network().await?;
@@ -160,13 +162,28 @@ impl SwarmHost {
             }
         }
         self.change(job, JobChange::Publish { stopped, ports }).await?;
-        let is_routed = |plane: &DataPlane| {
-            let ports = plane.ingress.iter().flat_map(|ingress| ingress.ports.iter());
-            ports.flat_map(|port| port.backends.iter()).any(|backend| backend.task == Some(job.task.id))
+        let task = job.task.id;
+        let elsewhere = async |node: Option<NodeId>| {
+            if let Some(node) = node.filter(|node| Some(*node) != self.node.id()) {
+                // A node of 0.2.0 rejects the call. A lost one makes the start fail, or has no client any more.
+                let _ = async { self.link(node).await?.call::<()>(Call::Routed(task)).await }.await;
+            }
         };
+        let routed = join3(self.own.await_routes(task), elsewhere(self.client_node), elsewhere(Some(job.node)));
         let late =
             |_| ControlError::new(Code::Unavailable, "the routing mesh does not have the ports yet: start the container again");
         // A busy host needs longer to apply its network than to report.
-        tokio::time::timeout(10 * REPORTED, self.own.runner.wait_for_plane(is_routed)).await.map_err(late)
+        tokio::time::timeout(10 * REPORTED, routed).await.map(drop).map_err(late)
+    }
+}
+
+impl NodeServer {
+    /// Waits until the routing mesh of this node leads to a task.
+    pub(crate) async fn await_routes(&self, task: TaskId) {
+        let is_routed = |plane: &DataPlane| {
+            let ports = plane.ingress.iter().flat_map(|ingress| ingress.ports.iter());
+            ports.flat_map(|port| port.backends.iter()).any(|backend| backend.task == Some(task))
+        };
+        self.runner.wait_for_plane(is_routed).await;
     }
 }

@@ -8,7 +8,7 @@ use skep_engine_api::{AttachOptions, CopyOptions, NewVolume, WaitCondition};
 use skep_types::container::{CreateContainer, ExecConfig, NetworkJoin};
 use skep_types::host::LogOptions;
 use skep_types::usage::NewLimits;
-use skep_types::{TaskId, Time};
+use skep_types::{NodeId, TaskId, Time};
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Call {
@@ -31,8 +31,12 @@ pub(crate) enum Call {
     Events {
         after: Time,
     },
+    /// Names the manager of the tunnel, before all other calls. The Docker socket of its containers then leads to it.
+    Introduce(NodeId),
     /// Answered when a container connects to its Docker socket. The call then carries that connection.
     Accept,
+    /// Answered when the routing mesh of the node leads to this task.
+    Routed(TaskId),
     /// Answered with the protocol and the port of each listening socket of the host.
     Listeners,
     /// Answered with the address at which the node's containers reach their host, if there is one.

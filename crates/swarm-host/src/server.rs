@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
+use futures_util::{FutureExt, TryFutureExt};
 use skep_api::ApiState;
 use skep_engine_api::{Archive, NewVolume, Result};
 use skep_runner::TaskRunner;
@@ -16,16 +17,22 @@ use tokio::io::DuplexStream;
 
 use crate::channel::{self, Receiver, Sender, encode};
 use crate::protocol::{Call, ContainerCall, ExecCall, ListHead, VolumeCall};
-use crate::socket::ForwardedSocket;
+use crate::socket::{ForwardedSockets, SocketQueue};
 use crate::{events, guard, streams};
 
 /// The part of the swarm socket on each node.
 pub struct NodeServer {
     pub(crate) local: ApiState,
     pub(crate) runner: Arc<TaskRunner>,
-    socket: ForwardedSocket,
+    sockets: ForwardedSockets,
     /// Tasks with an open [`Call::Create`].
     creating: Mutex<BTreeSet<TaskId>>,
+}
+
+/// The state of a tunnel.
+struct TunnelState {
+    list: Mutex<KnownList>,
+    connections: SocketQueue,
 }
 
 /// The last list of containers in a tunnel. Both ends keep it, so that `ps` transfers only what has changed.
@@ -55,20 +62,20 @@ impl KnownList {
 }
 
 impl NodeServer {
-    /// Serves the objects in `local`. The socket for containers is created below `exec_root` when one needs it.
+    /// Serves the objects in `local`. The sockets for containers are created below `exec_root` when one needs them.
     #[must_use]
     pub fn new(local: ApiState, runner: Arc<TaskRunner>, exec_root: &Path) -> Self {
-        Self { local, runner, socket: ForwardedSocket::new(exec_root), creating: Mutex::default() }
+        Self { local, runner, sockets: ForwardedSockets::new(exec_root), creating: Mutex::default() }
     }
 
     /// Serves a manager until its tunnel closes.
     pub async fn serve(self: Arc<Self>, io: DuplexStream) {
-        let list = Arc::new(Mutex::default());
+        let tunnel = Arc::new(TunnelState { list: Mutex::default(), connections: self.sockets.queue() });
         let begin = |mut to: Sender, from| {
-            let (server, list) = (Arc::clone(&self), Arc::clone(&list));
+            let (server, tunnel) = (Arc::clone(&self), Arc::clone(&tunnel));
             tokio::spawn(async move {
                 // An error was sent to the manager, or means that it has left.
-                let _ = server.call(&list, &mut to, from).await;
+                let _ = server.call(&tunnel, &mut to, from).await;
                 to.finish().await;
             });
         };
@@ -77,7 +84,7 @@ impl NodeServer {
         }
     }
 
-    async fn call(&self, list: &Mutex<KnownList>, to: &mut Sender, mut from: Receiver) -> Result<()> {
+    async fn call(&self, tunnel: &TunnelState, to: &mut Sender, mut from: Receiver) -> Result<()> {
         let call = match from.receive().await {
             Ok(call) => call,
             // The call may be one of a later release.
@@ -87,12 +94,12 @@ impl NodeServer {
             Call::List { known } => {
                 let all = to.confirm(self.local.containers.list()).await?;
                 let own = all.into_iter().filter(|info| is_swarm_container(&info.id, &info.config.labels));
-                let difference = lock(list).advance(known, own.map(|info| self.socket.hide(info)))?;
+                let difference = lock(&tunnel.list).advance(known, own.map(|info| self.sockets.hide(info)))?;
                 to.send_encoded(difference).await
             }
             Call::Create { task, request, volumes } => {
                 lock(&self.creating).insert(task);
-                let answered = to.answer(self.create(task, *request, volumes)).await;
+                let answered = to.answer(self.create(tunnel, task, *request, volumes)).await;
                 lock(&self.creating).remove(&task);
                 answered
             }
@@ -100,11 +107,16 @@ impl NodeServer {
             Call::Container(id, call) => self.container(&id, call, to, from).await,
             Call::Volume(call) => self.volume(call, to).await,
             Call::Events { after } => events::send(&self.local, after, to).await,
+            Call::Routed(task) => to.answer(self.await_routes(task).map(Ok)).await,
             Call::Listeners => to.answer(crate::listeners::of_this_host()).await,
             Call::Gateway => to.answer(async { Ok(self.gateway().await) }).await,
             Call::Resume(ids) => to.answer(self.resume(&ids)).await,
+            Call::Introduce(manager) => {
+                self.sockets.introduce(&tunnel.connections, manager);
+                to.send(Result::Ok(())).await
+            }
             Call::Accept => {
-                let (read, write) = to.confirm(self.socket.accept()).await?.into_split();
+                let (read, write) = to.confirm(tunnel.connections.next()).await?.into_split();
                 // The connection ends with the last response, or with an error if the container has closed it.
                 let _ = streams::beside(streams::write_upload(&mut from, write), streams::send_upload(to, read)).await;
                 Ok(())
@@ -112,24 +124,31 @@ impl NodeServer {
         }
     }
 
-    async fn create(&self, task: TaskId, mut request: CreateContainer, volumes: Vec<NewVolume>) -> Result<()> {
+    async fn create(
+        &self,
+        tunnel: &TunnelState,
+        task: TaskId,
+        mut request: CreateContainer,
+        volumes: Vec<NewVolume>,
+    ) -> Result<()> {
         for volume in volumes {
             self.create_volume(volume).await?;
         }
         request.volume_labels.insert(OWNER_LABEL.to_owned(), String::new());
-        self.socket.mount(&mut request.host).await?;
+        self.sockets.mount(&mut request.host, &tunnel.connections)?;
         self.runner.order(task, request).await
     }
 
     /// Starts the oldest containers first, because later ones may need their namespaces.
     async fn resume(&self, ids: &BTreeSet<String>) -> Result<()> {
-        let mut stopped = self.local.containers.list().await?;
-        stopped.retain(|info| info.pid == 0 && ids.contains(&info.id));
-        stopped.sort_by_key(|info| info.created);
-        for info in stopped {
+        let mut kept = self.local.containers.list().await?;
+        kept.retain(|info| ids.contains(&info.id));
+        kept.sort_by_key(|info| info.created);
+        for info in kept {
             let started = async {
-                self.socket.provide_for(&info.host).await?;
-                self.runner.resume(&info.id).await
+                // A running container needs it for its next restart.
+                self.sockets.provide_for(&info.host)?;
+                if info.pid == 0 { self.runner.resume(&info.id).await } else { Ok(()) }
             };
             if let Err(error) = started.await {
                 tracing::warn!(container = info.id, %error, "swarm socket: a container with a restart policy did not start");
@@ -140,11 +159,14 @@ impl NodeServer {
 
     async fn container(&self, id: &str, call: ContainerCall, to: &mut Sender, from: Receiver) -> Result<()> {
         let ApiState { containers, networks, execs, .. } = &self.local;
+        let provide = async || self.sockets.provide_for(&containers.get(id).await?.host);
         match call {
-            ContainerCall::Get => to.answer(async { Ok(self.socket.hide(containers.get(id).await?)) }).await,
-            ContainerCall::Start => to.answer(containers.start(id)).await,
+            ContainerCall::Get => to.answer(async { Ok(self.sockets.hide(containers.get(id).await?)) }).await,
+            ContainerCall::Start => to.answer(provide().and_then(|()| containers.start(id))).await,
             ContainerCall::Stop { timeout, signal } => to.answer(containers.stop(id, timeout, signal.as_deref())).await,
-            ContainerCall::Restart { timeout, signal } => to.answer(containers.restart(id, timeout, signal.as_deref())).await,
+            ContainerCall::Restart { timeout, signal } => {
+                to.answer(provide().and_then(|()| containers.restart(id, timeout, signal.as_deref()))).await
+            }
             ContainerCall::Kill { signal } => to.answer(containers.kill(id, signal.as_deref())).await,
             ContainerCall::Remove { force, volumes } => to.answer(containers.remove(id, force, volumes)).await,
             ContainerCall::RemoveLink(alias) => to.answer(self.remove_link(id, &alias)).await,

@@ -95,6 +95,30 @@ fn containers_outlive_a_short_loss_of_their_node() {
 }
 
 #[test]
+fn mounted_socket_leads_to_the_manager_of_its_container_until_that_is_lost() {
+    let Some(bed) = Testbed::swarm_host(3, 3, |_| Vec::new()) else { return };
+    for manager in ["manager", "worker1"] {
+        bed.d("manager", &format!("node update --availability pause {manager}")).ok();
+    }
+    for manager in HOSTS {
+        bed.load_on(manager, archive(&busybox().expect("the testbed has it"), "busybox:latest"));
+        Socket { bed: &bed, manager }.ok(&format!("run -d --name {manager} -v /var/run/docker.sock:/sock busybox sleep 1000"));
+    }
+    let answering = |container: &str| {
+        let socket = format!("unix:///proc/$(skep inspect -f {{{{.State.Pid}}}} {container})/root/sock");
+        format!("for i in 1 2 3 4 5 6; do skep -H {socket} info -f {{{{.Name}}}}; done 2>&1 | uniq")
+    };
+    for manager in HOSTS {
+        assert_eq!(bed.sh("worker2", &answering(manager)).ok(), manager);
+    }
+    lose_power(&bed, "worker1");
+    wait("one substitute", || {
+        let names = bed.sh("worker2", &answering("worker1")).ok();
+        that(names == "manager" || names == "worker2", names)
+    });
+}
+
+#[test]
 fn volumes_outlive_the_membership_of_their_node() {
     let Some(bed) = Testbed::swarm_host(2, 1, |_| Vec::new()) else { return };
     let socket = Socket { bed: &bed, manager: "manager" };
