@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use skep_engine_api::{Archive, SwarmImages};
+use skep_engine_api::{Archive, PlatformBuild, SwarmImages};
 use skep_types::NodeId;
 use skep_types::control::ControlError;
 use skep_types::image::{HeldImage, ImageDocuments, ImageHolder, ImagePin, LayerRequest};
@@ -61,11 +61,13 @@ impl ImageStore {
         fs::write(exported.manifest(&id)?, &image.manifest).map_err(|e| ImageError::io("export", &id, e))
     }
 
-    /// Loads an image if the directory has it. It gets its tag unless another image has that.
+    /// Loads an image if the directory has it. It gets its tag unless another image has that. `build` are the IDs of all platforms of its
+    /// build, which share the tag.
     pub(crate) async fn import_exported(
         self: &Arc<Self>,
         pin: &ImagePin,
         reference: &str,
+        build: &[&str],
         directory: &Path,
     ) -> std::result::Result<(), ControlError> {
         let exported = Exported(directory.to_owned());
@@ -75,11 +77,23 @@ impl ImageStore {
         self.obtain_from(Some(&(Arc::new(exported) as _)), pin, reference).await?;
         let name = Reference::parse(reference).map_err(ImageError::from)?;
         let is_tagged = name.tag.is_some() || name.digest.is_none();
-        let tag = Reference { digest: None, ..name }.to_string();
-        if is_tagged && reference != ImagePin::MOUNTED && self.get(&tag).is_err() {
-            self.tag(&pin.id, &tag)?;
+        if !is_tagged || reference == ImagePin::MOUNTED {
+            return Ok(());
         }
-        Ok(())
+        let tag = Reference { digest: None, ..name }.to_string();
+        match self.get(&tag) {
+            Err(_) => Ok(self.tag(&pin.id, &tag)?),
+            Ok(tagged) if build.len() > 1 && build.contains(&tagged.id.as_str()) => {
+                let present = build.iter().filter_map(|id| self.get(id).ok());
+                let builds = present.map(|image| PlatformBuild { architecture: image.architecture, id: image.id, node: None });
+                if let Err(error) = self.set_platforms(&tag, builds.collect()).await {
+                    // The services name their images by ID, so the recovery goes on.
+                    tracing::warn!(tag, %error, "recovery: the tag has only one platform until the next build");
+                }
+                Ok(())
+            }
+            Ok(_) => Ok(()),
+        }
     }
 }
 

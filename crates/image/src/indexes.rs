@@ -6,12 +6,13 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use skep_dockerfile::Platform;
 use skep_types::clock;
 use skep_types::reference::Reference;
 
 use crate::archive::descriptor;
 use crate::config::{Descriptor, Index, OCI_INDEX};
-use crate::error::Result;
+use crate::error::{ImageError, Result};
 use crate::index::{StoredImage, full_tag};
 use crate::store::ImageStore;
 
@@ -46,6 +47,31 @@ impl ImageStore {
             let media_type = if index.media_type.is_empty() { OCI_INDEX } else { &index.media_type };
             is_whole.then(|| (descriptor(media_type, stored.digest.clone(), bytes.len() as u64), stored))
         })
+    }
+
+    /// Returns the platforms of the images in an index. Empty if the store has no index with this digest.
+    pub(crate) fn platforms_in(&self, digest: &str) -> Vec<Platform> {
+        let index = self.blobs.read(digest).ok().and_then(|bytes| serde_json::from_slice::<Index>(&bytes).ok());
+        let entries = index.into_iter().flat_map(|index| index.manifests);
+        entries.filter(|entry| !entry.is_attestation()).filter_map(|entry| entry.platform).collect()
+    }
+
+    /// True if an image was pulled from an index that also lists other platforms.
+    pub(crate) fn has_siblings(&self, id: &str) -> bool {
+        let index = self.index();
+        let mut digests = index.digests.iter().filter(|(_, other)| *other == id).filter_map(|(full, _)| full.split_once('@'));
+        digests.any(|(_, digest)| self.platforms_in(digest).len() > 1)
+    }
+
+    /// Returns a new index of images.
+    pub(crate) fn new_index(&self, images: &[(String, StoredImage)]) -> Result<Vec<u8>> {
+        let mut manifests = Vec::new();
+        for (id, image) in images {
+            let entry = descriptor(&image.media_type, image.manifest.clone(), self.blobs.size(&image.manifest));
+            manifests.push(Descriptor { platform: Some(self.config(id)?.platform()), ..entry });
+        }
+        let index = Index { schema_version: 2, media_type: OCI_INDEX.to_owned(), manifests };
+        serde_json::to_vec(&index).map_err(|e| ImageError::invalid("index", e))
     }
 
     /// Stores the images of the index `top` in one change, each with all names. The names select the first image.

@@ -261,23 +261,19 @@ impl ImageStore {
         // Older versions of Docker read this format, which has one platform for each name.
         let mut older: BTreeMap<&str, SavedImage> = BTreeMap::new();
         for SelectedImages { name, images } in groups {
-            let mut entries = Vec::new();
-            for (id, image) in images {
-                let size = self.blobs.size(&image.manifest);
-                let platform = Some(self.config(id)?.platform()).filter(|_| images.len() > 1);
-                entries.push(Descriptor { platform, ..descriptor(&image.media_type, image.manifest.clone(), size) });
-            }
-            if let Some((top, _)) = self.whole_index(images) {
-                entries = vec![top];
-            } else if entries.len() > 1 {
-                let all = Index { schema_version: 2, media_type: OCI_INDEX.to_owned(), manifests: entries };
-                let bytes = serde_json::to_vec(&all).map_err(|e| failed(e.into()))?;
-                let digest = digest_of(&bytes);
-                append(&mut archive, &blob_path(&digest), &bytes).map_err(failed)?;
-                entries = vec![descriptor(OCI_INDEX, digest, bytes.len() as u64)];
-            }
+            let entry = match (self.whole_index(images), &images[..]) {
+                (Some((top, _)), _) => top,
+                (None, []) => continue,
+                (None, [(_, only)]) => descriptor(&only.media_type, only.manifest.clone(), self.blobs.size(&only.manifest)),
+                (None, _) => {
+                    let bytes = self.new_index(images)?;
+                    let digest = digest_of(&bytes);
+                    append(&mut archive, &blob_path(&digest), &bytes).map_err(failed)?;
+                    descriptor(OCI_INDEX, digest, bytes.len() as u64)
+                }
+            };
             let annotations = name.as_deref().map(annotations).unwrap_or_default();
-            layout.manifests.extend(entries.into_iter().map(|entry| Descriptor { annotations: annotations.clone(), ..entry }));
+            layout.manifests.push(Descriptor { annotations, ..entry });
             if let Some((id, image)) = images.first() {
                 let layers = image.layers.iter().map(|layer| blob_path(&layer.blob)).collect();
                 let new = || SavedImage { config: blob_path(id), repo_tags: Some(Vec::new()), layers };

@@ -127,7 +127,15 @@ impl ImageStore {
             ids.push(id);
         }
         ids.sort_by_key(|id| self.rank(id));
+        // The build for the next platform takes the tag, and an owner sees no image without a name.
+        let mut references = Vec::new();
+        if self.owner.is_some() {
+            for id in &ids {
+                references.push((digest_of(&self.documents(id).await?.manifest.0), id));
+            }
+        }
         Ok(self.change(|index| {
+            references.iter().for_each(|(digest, id)| index.refer(&name.name(), digest, id));
             for id in ids.iter().rev() {
                 index.tag(&name, &index.find(id)?, None);
                 index.tagged_at.insert(id.clone(), clock::now());
@@ -151,9 +159,13 @@ mod tests {
 
     /// Stores an image without layers.
     fn build(store: &Arc<ImageStore>, architecture: &str, author: &str) -> PlatformBuild {
+        build_as(store, architecture, author, &format!("{author}:{architecture}"))
+    }
+
+    fn build_as(store: &Arc<ImageStore>, architecture: &str, author: &str, tag: &str) -> PlatformBuild {
         let config = json!({"os": "linux", "architecture": architecture, "author": author}).to_string().into_bytes();
         let bundle = Bundler::new(store).images(&[ImageParts { config, layers: Vec::new(), attestation: None }]).unwrap();
-        bundle.keep(&[format!("{author}:{architecture}")]).unwrap();
+        bundle.keep(&[tag.to_owned()]).unwrap();
         PlatformBuild { architecture: architecture.to_owned(), id: bundle.id().to_owned(), node: None }
     }
 
@@ -177,6 +189,19 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn owner_keeps_the_platforms_whose_tag_the_next_build_takes() {
+        let dir = tempfile::tempdir().unwrap();
+        let admin = ImageStore::open(dir.path(), RegistryOptions::default()).unwrap();
+        let key = admin.for_owner(ImageOwner { name: "key".into(), sees_only_loaded: true, may_use_loopback: false });
+        let mut builds = Vec::new();
+        for architecture in ["amd64", "arm64", "386"] {
+            builds.push(build_as(&key, architecture, "key", "web:1"));
+            key.set_platforms("web:1", builds.clone()).await.unwrap();
+        }
+        assert_eq!(key.describe_own(&Reference::parse("web:1").unwrap()).await.unwrap().platforms.len(), 3);
+    }
+
+    #[tokio::test]
     async fn name_gets_no_image_of_another_platform_or_owner() {
         let dir = tempfile::tempdir().unwrap();
         let admin = ImageStore::open(dir.path(), RegistryOptions::default()).unwrap();
@@ -192,5 +217,22 @@ mod tests {
             assert_eq!(store.set_platforms("web:1", images).await.map_err(|error| error.code), Err(code));
             assert!(store.get("web:1").is_err());
         }
+    }
+
+    #[tokio::test]
+    async fn restored_platforms_share_their_tag_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let [old, new] =
+            ["old", "new"].map(|name| ImageStore::open(&dir.path().join(name), RegistryOptions::default()).unwrap());
+        let builds = Vec::from(["386", "amd64"].map(|architecture| build(&old, architecture, "admin")));
+        let ids = Vec::from_iter(builds.iter().map(|build| build.id.as_str()));
+        old.set_platforms("web:1", builds.clone()).await.unwrap();
+        for id in &ids {
+            old.export(id, "web:1", dir.path()).unwrap();
+            let pin = ImagePin::new((*id).to_owned(), NodeId(1), clock::now());
+            new.import_exported(&pin, "web:1", &ids, dir.path()).await.unwrap();
+        }
+        let name = Reference::parse("web:1").unwrap();
+        assert_eq!(new.describe_own(&name).await.unwrap().digest, old.describe_own(&name).await.unwrap().digest);
     }
 }

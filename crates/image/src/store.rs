@@ -448,8 +448,11 @@ impl ImageStore {
         let found = self.config(id).map(|config| config.platform()).unwrap_or_default();
         match platform {
             Some(requested) => requested.accepts(&found),
+            None if is_native(&found) => {
+                !self.platforms_in(digest).iter().filter_map(rank).any(|other| Some(other) < rank(&found))
+            }
             // Without an index, there is no choice.
-            None => is_native(&found) || index.images.get(id).is_some_and(|image| image.manifest == digest),
+            None => index.images.get(id).is_some_and(|image| image.manifest == digest),
         }
     }
 

@@ -104,10 +104,10 @@ impl HostImages {
     ///
     /// # Errors
     /// Its files are damaged, or the disk reports an error.
-    pub async fn import(&self, pin: &ImagePin, reference: &str, directory: &Path) -> Result<()> {
+    pub async fn import(&self, pin: &ImagePin, reference: &str, build: &[&str], directory: &Path) -> Result<()> {
         let turn = self.turn(&pin.id);
         let _turn = turn.lock().await;
-        self.store.import_exported(pin, reference, directory).await
+        self.store.import_exported(pin, reference, build, directory).await
     }
 
     /// Returns the ID of the image with this digest reference, if this host has it.

@@ -259,9 +259,8 @@ impl ImageStore {
         self.blobs.put(&raw.bytes, lease)?;
         // An index proves to other nodes that the image belongs to its digest.
         self.blobs.put(&top.bytes, lease)?;
-        let is_variant = found.is_base
-            && !self.is_native(&manifest.config.digest)
-            && self.index().find(&found.name.to_string()).is_ok_and(|id| self.is_native(&id));
+        let is_better = |id: String| self.rank(&id) < self.rank(&manifest.config.digest);
+        let is_variant = found.is_base && self.index().find(&found.name.to_string()).is_ok_and(is_better);
         let names = if is_variant { &[] } else { std::slice::from_ref(&found.name) };
         let id = self.adopt(&manifest, &raw.digest, &raw.media_type, names, Some(&found.digest))?;
         if is_variant && found.name.digest.is_none() {

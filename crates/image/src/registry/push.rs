@@ -21,9 +21,10 @@ use super::connect::RegistryTimeout;
 use super::fetch::pause;
 use super::report;
 use crate::archive::descriptor;
-use crate::config::{Descriptor, Document, ImageManifest};
+use crate::collect::Lease;
+use crate::config::{Descriptor, Document, ImageManifest, OCI_INDEX};
 use crate::error::{ImageError, Result};
-use crate::index::full_tag;
+use crate::index::{StoredImage, full_tag};
 use crate::store::ImageStore;
 
 /// Number of layers that are uploaded in parallel by default, as in Docker.
@@ -108,25 +109,45 @@ impl ImageStore {
             let chosen = if whole.is_some() { images.iter().min_by_key(|(id, _)| self.rank(id)) } else { images.first() };
             let (id, image) = chosen.cloned().ok_or_else(missing)?;
             report(progress, "", &format!("The push refers to repository [{}]", name.name()), None).await;
-            if whole.is_none() && images.len() > 1 {
-                let own = self.config(&id)?.platform();
-                let text = format!(
-                    "WARNING: only {own} is pushed, because this host lacks other platforms of the image: pull them first"
-                );
-                report(progress, "", &text, None).await;
-            }
+            // The builds of `skep up` have no index, so none of their platforms is missing.
+            let is_own_set = self.index().variants.get(&full_tag(&name)).is_some_and(|all| all.values().all(String::is_empty));
             let top = match whole {
                 Some(top) => top,
+                None if is_own_set && images.len() > 1 => self.compressed_index(images, &lease).await?,
                 None => {
-                    let (store, held, compressed_id) = (Arc::clone(self), Arc::clone(&lease), id.clone());
-                    let compressed = tokio::task::spawn_blocking(move || store.compressed(&compressed_id, image, &held)).await;
-                    let image = compressed.map_err(|e| ImageError::io("compress", "layers", io::Error::other(e)))??;
+                    if images.len() > 1 || (wants_all && self.has_siblings(&id)) {
+                        let own = self.config(&id)?.platform();
+                        let text = format!(
+                            "WARNING: only {own} is pushed, because this host lacks other platforms of the image: pull them first"
+                        );
+                        report(progress, "", &text, None).await;
+                    }
+                    let image = self.compressed_soon(&id, image, &lease).await?;
                     descriptor(&image.media_type, image.manifest.clone(), self.blobs.size(&image.manifest))
                 }
             };
             self.push_content(&name, &top, &id, auth, progress).await?;
             Ok(top.digest)
         })
+    }
+
+    async fn compressed_soon(self: &Arc<Self>, id: &str, image: StoredImage, lease: &Arc<Lease>) -> Result<StoredImage> {
+        let (store, id, lease) = (Arc::clone(self), id.to_owned(), Arc::clone(lease));
+        let compressed = tokio::task::spawn_blocking(move || store.compressed(&id, image, &lease)).await;
+        compressed.map_err(|e| ImageError::io("compress", "layers", io::Error::other(e)))?
+    }
+
+    /// Compresses images, and stores a new index of them for the time of the lease.
+    async fn compressed_index(
+        self: &Arc<Self>,
+        mut images: Vec<(String, StoredImage)>,
+        lease: &Arc<Lease>,
+    ) -> Result<Descriptor> {
+        for (id, image) in &mut images {
+            *image = self.compressed_soon(id, image.clone(), lease).await?;
+        }
+        let bytes = self.new_index(&images)?;
+        Ok(descriptor(OCI_INDEX, self.blobs.put(&bytes, lease)?, bytes.len() as u64))
     }
 
     /// Pushes a manifest or an index with all that it refers to. The caller has leased it. The image `id` gets the digest reference, if the

@@ -108,7 +108,10 @@ impl SwarmBackups for HostBackups {
         let dir = self.scratch(&self.on_disk)?;
         self.trees(IMAGES, target).restore(&dir.0, target.origin, target.until).await.map_err(|e| e.message)?;
         for SavedImage { pin, name, .. } in images {
-            self.images.import(pin, name, &dir.0).await.map_err(|e| format!("load {name}: {}", e.message))?;
+            // The platforms of a build got their name at the same moment.
+            let of_build = images.iter().filter(|other| other.name == *name && other.pin.named == pin.named);
+            let build = Vec::from_iter(of_build.map(|other| other.pin.id.as_str()));
+            self.images.import(pin, name, &build, &dir.0).await.map_err(|e| format!("load {name}: {}", e.message))?;
         }
         Ok(())
     }
