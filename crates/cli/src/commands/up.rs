@@ -174,7 +174,7 @@ async fn build_images(
     notes: &mut BTreeMap<String, Vec<String>>,
 ) -> Result<Vec<String>, Failure> {
     if matches.on("no-build") {
-        let mut running = build::of_other_owner(app, stack, builds, before).await?;
+        let mut running = build::superseded(app, stack, builds, before).await?;
         let own = builds.iter().filter(|build| !running.contains(&build.image));
         running.extend(build::check_built(app, stack, own, before).await?);
         stack

@@ -117,7 +117,8 @@ impl ImageBuilder<'_> {
                     }
                     let text = format!("{}\n{}", failure.message, target.advice(service));
                     if target.is_required {
-                        return Err(if targets.len() > 1 { Failure::new(text) } else { failure });
+                        // The first platform has no other one to do without, and is usually that of the manager.
+                        return Err(if body.images.is_empty() { failure } else { Failure::new(text) });
                     }
                     warn(&text);
                     missing.push(target);
@@ -163,15 +164,16 @@ impl ImageBuilder<'_> {
     }
 }
 
-/// For `--no-build`: returns the images whose last build is that of another owner, such as the key of a pipeline. Their names stand for an
-/// earlier build here, or for none.
-pub(super) async fn of_other_owner(
+/// For `--no-build`: returns the images whose names stand for an earlier build than the one that runs. The last build is that of another owner,
+/// such as the key of a pipeline, or its manager is lost.
+pub(super) async fn superseded(
     app: &App,
     stack: &Stack,
     builds: &[ServiceBuild],
     before: &DeployedServices,
 ) -> Result<Vec<String>, Failure> {
     let history = history::changes(app.client().await?, &stack.name).await?;
+    let listed: Vec<ListedImage> = app.unversioned().get_as("/skep/v1/swarm/images").await?;
     let mut images = Vec::new();
     for service in stack.services.iter().filter(|service| builds.iter().any(|build| build.image == service.image)) {
         let Some(running) = before.spec(&service.name).filter(|spec| spec["Labels"][IMAGE] == service.image.as_str()) else {
@@ -180,15 +182,28 @@ pub(super) async fn of_other_owner(
         let image = |spec: &Value| spec["TaskTemplate"]["ContainerSpec"]["Image"].clone();
         let first =
             history.iter().rev().find(|entry| entry.services.iter().any(|changed| image(&changed.spec) == image(running)));
-        let Some(deployed) = first.filter(|entry| entry.is_of_other_owner).and_then(|entry| parse(&entry.time)) else {
-            continue;
+        let Some((first, deployed)) = first.and_then(|entry| Some((entry, parse(&entry.time)?))) else { continue };
+        let own = sources::inspect(app, &service.image).await?.and_then(|(_, time)| time?.duration_since(UNIX_EPOCH).ok());
+        let own = own.and_then(|time| i128::try_from(time.as_nanos()).ok());
+        let name = pull::tagged(&service.image);
+        let is_superseded = if first.is_of_other_owner {
+            own.is_none_or(|time| time < deployed)
+        } else {
+            let has_name = super::text(&image(running)).starts_with(&format!("{name}@"));
+            has_name && last_build(&listed, &name).is_some_and(|last| last.max(own.unwrap_or(last)) < deployed)
         };
-        let named = sources::inspect(app, &service.image).await?.and_then(|(_, time)| time?.duration_since(UNIX_EPOCH).ok());
-        if named.is_none_or(|time| i128::try_from(time.as_nanos()).is_ok_and(|time| time < deployed)) {
+        if is_superseded {
             images.push(service.image.clone());
         }
     }
     Ok(images)
+}
+
+/// Returns the end of the second in which a manager has last built an image with this name, in nanoseconds.
+fn last_build(listed: &[ListedImage], name: &str) -> Option<i128> {
+    let named = listed.iter().filter(|one| one.names.iter().any(|other| other == name));
+    let builders = named.filter_map(|one| one.builder.as_ref()).filter(|builder| !builder.hostname.is_empty());
+    builders.map(|builder| (i128::from(builder.time) + 1) * 1_000_000_000).max()
 }
 
 /// For `--no-build`: fails if no manager has an image that only a build can provide. A public registry may have a stranger's image of that name.

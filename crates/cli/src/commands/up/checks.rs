@@ -8,7 +8,7 @@ use skep_own_api::plan::{FilesBody, ObstacleView, PlanView, StackBody};
 
 use super::mounts::mounts;
 use super::start::DeployedServices;
-use super::{paths, text};
+use super::{paths, platforms, text};
 use crate::app::{App, Failure};
 use crate::client::{ClientError, escape};
 use crate::commands::stack::fetch;
@@ -58,6 +58,7 @@ pub(super) async fn plan(
     let current = Current { services: before.services(), ..fetch::without_services(app.client().await?, stack).await? };
     let lookups = Lookups::read(app, stack, current, Resolve::Always, sends_credentials).await?;
     let (mut request, unpinned) = lookups.request(app, stack);
+    platforms::confine_global(app, request.services.iter_mut().map(|service| &mut service.spec)).await?;
     request.keep = context.kept.into_iter().collect();
     request.unselected = context.unselected.iter().map(|service| service_body(service, service.body.clone())).collect();
     request.files = Some(context.files);

@@ -11,6 +11,7 @@ use skep_units::architecture;
 
 use super::text;
 use crate::app::{App, Failure};
+use crate::output::warn;
 
 /// A platform for which an image is built.
 #[derive(Debug)]
@@ -66,7 +67,34 @@ fn placed_on(spec: &Value) -> Vec<&str> {
     platforms.map(|platform| architecture(text(&platform["Architecture"]))).collect()
 }
 
+/// Keeps global services off the nodes that cannot run their image. A task would wait on each of them, and every deploy would fail.
+pub(super) async fn confine_global(app: &App, specs: impl Iterator<Item = &mut Value>) -> Result<(), Failure> {
+    let is_global = |spec: &Value| ["Global", "GlobalJob"].iter().any(|mode| spec["Mode"][mode].is_object());
+    let specs = Vec::from_iter(specs.filter(|spec| is_global(spec) && !placed_on(spec).is_empty()));
+    if specs.is_empty() {
+        return Ok(());
+    }
+    let swarm = SwarmPlatforms::read(app).await?;
+    for spec in specs {
+        for name in swarm.unsupported(spec) {
+            warn(&format!("WARNING: {} does not run on nodes with {name}: it has no image for them", text(&spec["Name"])));
+            let constraints = &mut spec["TaskTemplate"]["Placement"]["Constraints"];
+            let before = constraints.as_array().into_iter().flatten().cloned();
+            *constraints = before.chain([format!("node.platform.arch!={name}").into()]).collect();
+        }
+    }
+    Ok(())
+}
+
 impl SwarmPlatforms {
+    /// Returns the architectures of a service's nodes that its image lacks. Empty if it lacks all, because that is an error.
+    fn unsupported(&self, spec: &Value) -> BTreeSet<String> {
+        let supported = placed_on(spec);
+        let names = permitted_nodes(spec, &self.nodes).into_iter().map(architecture_of).filter(|name| !name.is_empty());
+        let (fitting, others): (Vec<_>, Vec<_>) = names.partition(|name| supported.contains(name) || supported.contains(&""));
+        if fitting.is_empty() { BTreeSet::new() } else { others.into_iter().map(str::to_owned).collect() }
+    }
+
     pub(super) async fn read(app: &App) -> Result<Self, Failure> {
         let client = app.client().await?;
         let (info, nodes) = tokio::try_join!(client.call("GET", "/info", None), client.call("GET", "/nodes", None))?;
