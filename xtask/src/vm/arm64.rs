@@ -11,6 +11,8 @@ use crate::{package, packages};
 
 const DEBIAN: RootContents =
     RootContents { packages: "iproute2,procps,curl,openssh-server,openssh-client", units: &[CONSOLE, NETWORK] };
+/// The x86-64 machine builds for the other one.
+const BUILDER: RootContents = RootContents { packages: "iproute2,procps,curl,openssh-client,qemu-user-static", ..DEBIAN };
 const PLACES: [Place; 2] = [
     Place { name: "amd64", architecture: Architecture::Amd64, system: "system-amd64", number: 11, peer: "arm64", options: "" },
     Place { name: "arm64", architecture: Architecture::Arm64, system: "system-arm64", number: 12, peer: "amd64", options: "" },
@@ -20,6 +22,11 @@ const IMAGE: &str = "mkdir -p /tmp/image/bin /tmp/image/www && cp /bin/busybox /
                      chroot /tmp/image /bin/busybox --install -s /bin && uname -m > /tmp/image/www/index.html && \
                      tar --directory /tmp/image --create .";
 const SERVER: &str = "httpd -f -h /www";
+/// For `printf`.
+const DOCKERFILE: &str =
+    r"FROM scratch\nARG TARGETARCH\nADD $TARGETARCH.tar /\nRUN echo built on $(uname -m) > /www/index.html\n";
+const COMPOSE_FILE: &str = "services: {web: {build: ., command: httpd -f -h /www, deploy: {mode: global}, \
+                            ports: [{target: 80, published: 8004, mode: host}]}}";
 const CURL: &str = "curl --silent --fail --max-time 5";
 /// Starts an SSH server, for which the scripts of its package have prepared nothing.
 const SSH_SERVER: &str = "useradd --system sshd && mkdir -p /run/sshd ~/.ssh && ssh-keygen -q -t ed25519 -N '' -f /etc/ssh/key && \
@@ -37,7 +44,8 @@ pub(super) fn run(architecture: &str, options: &[&str]) -> Result<ExitCode, Stri
     let dir = workspace.target.join("vm/arm64");
     let mut binaries = Vec::new();
     for place in &PLACES {
-        unpacked::make(&dir.join(place.system), place.architecture, &DEBIAN)?;
+        let contents = if place.architecture == Architecture::Amd64 { &BUILDER } else { &DEBIAN };
+        unpacked::make(&dir.join(place.system), place.architecture, contents)?;
         binaries.push(match given.iter().find(|(architecture, _)| *architecture == place.architecture) {
             Some((_, binary)) => binary.clone(),
             None => package::debug_binary(&workspace, place.architecture)?,
@@ -57,6 +65,7 @@ pub(super) fn run(architecture: &str, options: &[&str]) -> Result<ExitCode, Stri
     join(&mut amd64)?;
     run_services(&mut amd64, &mut arm64)?;
     reject_foreign_image(&mut amd64)?;
+    build_for_both(&mut amd64)?;
     manage(&mut arm64)?;
     println!("The scenario has succeeded.");
     Ok(ExitCode::SUCCESS)
@@ -138,6 +147,18 @@ fn reject_foreign_image(amd64: &mut VirtualMachine) -> Result<(), String> {
     amd64
         .ok(&format!("skep service create --detach --name foreign --constraint node.hostname==arm64 busybox:amd64 {SERVER}"))?;
     amd64.until("skep why foreign | grep 'the image does not support linux/arm64'").map(drop)
+}
+
+/// Checks that one `skep up` runs a build on both machines. The manager emulates the `RUN` for the worker.
+fn build_for_both(amd64: &mut VirtualMachine) -> Result<(), String> {
+    amd64.ok("mkdir /tmp/shop && tar --directory /tmp/image --create --file /tmp/shop/amd64.tar .")?;
+    amd64.ok("ssh -n root@192.0.2.12 tar --directory /tmp/image --create . > /tmp/shop/arm64.tar")?;
+    amd64.ok(&format!("printf '{DOCKERFILE}' > /tmp/shop/Dockerfile && echo '{COMPOSE_FILE}' > /tmp/shop/compose.yaml"))?;
+    amd64.ok("(cd /tmp/shop && skep up --yes)")?;
+    for (number, architecture) in [(11, Architecture::Amd64), (12, Architecture::Arm64)] {
+        amd64.until(&format!("{CURL} http://192.0.2.{number}:8004 | grep -x 'built on {}'", architecture.kernel()))?;
+    }
+    Ok(())
 }
 
 /// Makes the arm64 machine the manager of its own swarm, which it reads from disk after a restart. As a second manager, an unoptimised
