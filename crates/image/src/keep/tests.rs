@@ -36,6 +36,11 @@ impl Scratch {
         let upper = self.0.join("upper");
         fs::create_dir_all(upper.join("dev")).expect("made");
         fs::write(upper.join(file), text).expect("written");
+        // Times are a part of a layer, and two calls can lie in different seconds.
+        for name in ["dev", file, "."] {
+            let time = std::time::UNIX_EPOCH + std::time::Duration::from_secs(1);
+            fs::File::open(upper.join(name)).and_then(|opened| opened.set_modified(time)).expect("changed");
+        }
         upper
     }
 }
