@@ -253,13 +253,20 @@ pub(super) fn move_link(here: &mut Socket, name: &str, to: &File, new: &str, mac
 }
 
 /// Cuts a link off its bridge, and gives it up: it no longer belongs to the group of this daemon's links.
+///
+/// The namespace at its other end may live on for seconds, with the addresses that the next container gets. The port state `disabled`
+/// would not keep it from answering, because the bridge enables a port at each change of its link, including this one.
 pub(super) fn abandon(here: &mut Socket, name: &str) -> io::Result<()> {
     let mut msg = Msg::new(NEWLINK, ACK).raw(&ifinfo(here.index(name)?, 0, 0));
     msg.u32(IFLA_GROUP, 0);
     msg.nest(IFLA_LINKINFO, |m| {
         m.text(INFO_SLAVE_KIND, "bridge");
         m.nest(INFO_SLAVE_DATA, |m| {
-            m.attr(1, &[0]); // state: disabled
+            m.attr(8, &[0]); // learning
+            m.attr(9, &[0]); // unicast flood
+            m.attr(27, &[0]); // multicast flood
+            m.attr(30, &[0]); // broadcast flood
+            m.attr(39, &[1]); // locked: from Linux 5.18 on, the link cannot send either
             m.attr(24, &[]); // flush the forwarding entries
         });
     });

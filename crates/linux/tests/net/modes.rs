@@ -134,3 +134,25 @@ async fn default_bridge_and_rules_follow_the_configuration() {
     assert!(!host.links().contains(&"docker0".to_owned()));
     assert!(host.command("ip -o addr show dev br7").contains("10.30.0.7/24"));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn removed_container_does_not_answer_for_its_successor() {
+    if !skep_testkit::has_root() {
+        return;
+    }
+    let bed = Testbed::new("r", 1);
+    let mut host = Host::open(&bed, 1, true).await;
+    // The servers keep the namespaces of the removed containers alive, as a busy kernel does.
+    for n in 1..=5 {
+        let name = format!("web{n}");
+        let mut web = request(&name, n);
+        web.networks = vec![on("bridge")];
+        let address = host.run(web).await.endpoints[0].address.unwrap();
+        assert_eq!(address.octets()[3], 2, "each container gets the same address");
+        for _ in 0..5 {
+            let answer = host.tcp(&Ns::Host, &format!("{address}:80")).unwrap();
+            assert_eq!(answer.split(' ').next(), Some(name.as_str()));
+        }
+        host.manager().detach_for_good(&id(n)).await.unwrap();
+    }
+}
