@@ -16,6 +16,7 @@ chown nobody "$1" && chmod 700 "$1" && exec start-stop-daemon -S -c nobody -x /b
 const POSTGRES_START: &str = r#"
 if [ ! -e "$PGDATA/PG_VERSION" ]; then
     @BIN@/initdb -A trust -E UTF8 -U "$POSTGRES_USER"
+    echo "create database $POSTGRES_USER" | @BIN@/postgres --single postgres
     echo host all all all trust >> "$PGDATA/pg_hba.conf"
 fi
 exec @BIN@/postgres -h '*' -k /tmp
@@ -28,10 +29,10 @@ if [ ! -e /data/is-installed ]; then
     cat > /data/custom/conf/app.ini <<END
 RUN_USER = nobody
 [database]
-DB_TYPE = postgres
-HOST = $DB_HOST
-NAME = postgres
-USER = $DB_USER
+DB_TYPE = $GITEA__database__DB_TYPE
+HOST = $GITEA__database__HOST
+NAME = $GITEA__database__NAME
+USER = $GITEA__database__USER
 [server]
 DISABLE_SSH = true
 [repository]
@@ -43,7 +44,7 @@ PASSWORD_HASH_ALGO = pbkdf2_v1
 LEVEL = warn
 END
     gitea migrate
-    gitea admin user create --admin --username keeper --password "$(cat /run/secrets/password)" --email keeper@example.org
+    gitea admin user create --admin --username keeper --password "$(cat "$GITEA__database__PASSWD__FILE")" --email keeper@example.org
     touch /data/is-installed
 fi
 exec gitea web
@@ -54,15 +55,16 @@ fn starting(image: ImageBuilder, directory: &str, script: &str) -> ImageBuilder 
     image.user("root").entrypoint(&["/as-nobody", directory]).cmd(&[])
 }
 
-/// Returns an image of the PostgreSQL whose programs are in `bin`, with its data in `/var/lib/postgresql/data`.
+/// Returns an image of the PostgreSQL whose programs are in `bin`, with its data in `/var/lib/postgresql/data`. It creates
+/// the user `POSTGRES_USER` and a database of that name, and checks no passwords.
 #[must_use]
 pub fn postgres(bin: &Path) -> Option<ImageBuilder> {
     let data = "/var/lib/postgresql/data";
     Some(starting(super::postgres(bin)?.env("PGDATA", data), data, &POSTGRES_START.replace("@BIN@", &bin.to_string_lossy())))
 }
 
-/// Returns an image of this program on port 3000, with its data in `/data`. It is configured by `DB_HOST` and `DB_USER`. The user `keeper`
-/// gets the secret `password`. `None` if Git or busybox is not installed.
+/// Returns an image of this program on port 3000, with its data in `/data`. It is configured by `GITEA__database__…`. The user `keeper`
+/// gets the password of the database. `None` if Git or busybox is not installed.
 #[must_use]
 pub fn gitea(server: &Path) -> Option<ImageBuilder> {
     let git = program("git")?;

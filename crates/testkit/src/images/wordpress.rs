@@ -8,7 +8,7 @@ use skep_image::ImageBuilder;
 use super::{busybox, with_program};
 use crate::program;
 
-/// The first start creates the system tables, the password of root and a database. Later starts find them in the
+/// The first start creates the system tables, the password of root, a database and its user. Later starts find them in the
 /// volume.
 const MYSQL_ENTRYPOINT: &str = r#"#!/bin/sh
 set -e
@@ -30,6 +30,7 @@ if [ ! -e $data/initialized ]; then
         printf "flush privileges;\ncreate user root@'%%' identified by '%s';\n" "$MYSQL_ROOT_PASSWORD"
         printf "grant all on *.* to root@'%%' with grant option;\n"
         [ -z "$MYSQL_DATABASE" ] || printf 'create database %s;\n' "$MYSQL_DATABASE"
+        [ -z "$MYSQL_USER" ] || printf "grant all on %s.* to %s@'%%' identified by '%s';\n" "$MYSQL_DATABASE" "$MYSQL_USER" "$MYSQL_PASSWORD"
     } | mariadbd --user=mysql --bootstrap --log-warnings=0
     touch $data/initialized
 fi
@@ -118,8 +119,8 @@ fn has_extension(path: &Path, any: &[&str]) -> bool {
 }
 
 /// Returns an image of MariaDB (package `mariadb-server-core`) on port 3306. It is configured by
-/// `MYSQL_ROOT_PASSWORD[_FILE]` and `MYSQL_DATABASE`, and stores its data in the volume `/var/lib/mysql`. `None` if the
-/// package is not installed.
+/// `MYSQL_ROOT_PASSWORD[_FILE]`, `MYSQL_DATABASE`, `MYSQL_USER` and `MYSQL_PASSWORD`, and stores its data in the volume
+/// `/var/lib/mysql`. `None` if the package is not installed.
 #[must_use]
 pub fn mysql() -> Option<ImageBuilder> {
     let server = program("mariadbd")?;

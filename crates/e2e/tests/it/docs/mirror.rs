@@ -10,19 +10,26 @@ pub(crate) const HUB: &str = "hub";
 /// Configuration of the registry.
 const CONFIG: &str = "version: 0.1\nstorage: {filesystem: {rootdirectory: /var/lib/registry}}\nhttp: {addr: ':5000'}\n";
 
+/// Returns the name of an image in the registry. As on Docker Hub, official images are below `library`.
+fn reference(tag: &str) -> String {
+    let namespace = if tag.contains('/') { "" } else { "library/" };
+    format!("localhost:5000/{namespace}{tag}")
+}
+
 /// Packs the distribution's own software under a name on Docker Hub. `None` if its package is missing.
 fn pack(tag: &str) -> Option<Vec<u8>> {
     let image = match tag.split(':').next().unwrap_or_default() {
         "busybox" => images::busybox(),
-        "nginx" => images::nginx(tag),
-        "mysql" => images::wordpress::mysql(),
+        // The public image has its pages in this directory.
+        "nginx" => images::nginx(tag).map(|image| image.link("/usr/share/nginx/html", "/var/www/html")),
+        "mysql" | "mariadb" => images::wordpress::mysql(),
         "postgres" => images::gitea::postgres(&database::programs()?),
-        "gitea" => images::gitea::gitea(&skep_e2e::from_conda("gitea")?),
+        "gitea/gitea" => images::gitea::gitea(&skep_e2e::from_conda("gitea")?),
         "wordpress" => images::wordpress::wordpress(),
         "redis" => Some(images::with_program(images::redis()?, &program("redis-cli")?)),
         other => panic!("no image for {other}"),
     };
-    Some(images::archive(&image?, &format!("localhost:5000/library/{tag}")))
+    Some(images::archive(&image?, &reference(tag)))
 }
 
 /// Starts the registry and pushes the images. `None` if a package is missing on this machine.
@@ -37,9 +44,9 @@ pub(crate) fn start(bed: &mut Testbed, tags: &[&str]) -> Option<()> {
         format!("until {skep} ping && curl --silent --fail http://localhost:5000/v2/; do sleep 0.1; done"),
     ];
     for (tag, archive) in tags.iter().zip(archives) {
-        let file = bed.dir.join(format!("{tag}.tar"));
+        let file = bed.dir.join(format!("{}.tar", tag.replace('/', "-")));
         std::fs::write(&file, archive).unwrap_or_else(|e| panic!("write {}: {e}", file.display()));
-        commands.push(format!("{skep} load --input {} && {skep} push localhost:5000/library/{tag}", file.display()));
+        commands.push(format!("{skep} load --input {} && {skep} push {}", file.display(), reference(tag)));
     }
     for command in commands {
         let (code, output) = bed.run(HUB, &command);

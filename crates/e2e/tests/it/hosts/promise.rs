@@ -1,5 +1,5 @@
-//! "Keep your Compose file, add servers, survive the loss of one", with real programs: WordPress with MariaDB in named volumes, Gitea with
-//! PostgreSQL in directories, rclone as the object store. The test prints its times.
+//! "Keep your Compose file, add servers, survive the loss of one", with the real programs of `examples`: WordPress with MariaDB in named
+//! volumes, Gitea with PostgreSQL in directories, rclone as the object store. The test prints its times.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use skep_e2e::{testbed, that, wait};
 
 use super::laptop::AUTHORITY;
+use crate::docs::examples;
 use crate::docs::mirror::{self, HUB};
 use crate::docs::servers::Testbed;
 use crate::docs::ssh;
@@ -20,48 +21,15 @@ const FORECAST: (&str, Duration) = ("loses up to 1m0s of changes", Duration::fro
 /// Time for which visitors write before each loss.
 const BUSY: Duration = Duration::from_secs(10);
 
-/// Neither file has a setting for standbys or backups.
-const PROJECTS: &str = r#"
-mkdir /srv/blog /srv/git
-cat > /srv/blog/compose.yaml <<'END'
-services:
-  wordpress:
-    build: .
-    restart: always
-    ports: ["8080:80"]
-    environment: {WORDPRESS_DB_HOST: db, WORDPRESS_DB_PASSWORD: root}
-    volumes: ["uploads:/var/www/html/wp-content/uploads"]
-    labels: {skep.host: blog.test}
-  db:
-    image: mysql:5.7
-    restart: always
-    environment: {MYSQL_ROOT_PASSWORD: root, MYSQL_DATABASE: wordpress}
-    volumes: ["db:/var/lib/mysql"]
-volumes: {uploads: {}, db: {}}
-END
+/// Additions to the examples: a host name, a built image with a page for the visitors, and a password. Neither project has a setting for
+/// standbys or backups.
+const ADDITIONS: &str = r#"
+echo 'services: {wordpress: {image: blog, build: ., labels: {skep.host: blog.test}}}' > /srv/blog/compose.override.yaml
 printf 'FROM wordpress:6\nCOPY rows.php /var/www/html/\nRUN mkdir -m 777 /var/www/html/wp-content/uploads\n' > /srv/blog/Dockerfile
 cat > /srv/blog/rows.php <<'END'
 <?php require 'wp-load.php';
 if (isset($_POST['title']) && !wp_insert_post(['post_title' => $_POST['title']])) http_response_code(500);
 if (isset($_GET['all'])) echo implode(' ', $wpdb->get_col("SELECT post_title FROM $wpdb->posts"));
-END
-cat > /srv/git/compose.yaml <<'END'
-services:
-  server:
-    image: gitea:1
-    restart: always
-    ports: ["3000:3000"]
-    environment: {DB_HOST: "db:5432", DB_USER: gitea}
-    secrets: [password]
-    volumes: ["./gitea:/data"]
-    depends_on: {db: {condition: service_healthy}}
-  db:
-    image: postgres:15
-    restart: always
-    environment: {POSTGRES_USER: gitea}
-    healthcheck: {test: "pg_isready -h 127.0.0.1", interval: 5s}
-    volumes: ["./postgres:/var/lib/postgresql/data"]
-secrets: {password: {file: ./password}}
 END
 printf smoke-and-honey > /srv/git/password
 "#;
@@ -83,7 +51,7 @@ impl Application {
     /// Returns the command that writes a row through a host.
     fn write(self, host: &str, row: &str) -> String {
         match self {
-            Self::WordPress => format!("{CURL} -d title={row} {}:8080/rows.php", address(host)),
+            Self::WordPress => format!("{CURL} -d title={row} {}:8081/rows.php", address(host)),
             Self::Gitea => {
                 let label = format!(r#"{{"name": "{row}", "color": "ffcc00"}}"#);
                 format!("{CURL} {JSON} -d '{label}' {}:3000/api/v1/repos/keeper/hive/labels", address(host))
@@ -93,7 +61,7 @@ impl Application {
 
     fn rows(self, w: &mut Testbed, host: &str) -> BTreeSet<String> {
         let url = match self {
-            Self::WordPress => "8080/rows.php?all",
+            Self::WordPress => "8081/rows.php?all",
             Self::Gitea => "3000/api/v1/repos/keeper/hive/labels",
         };
         let text = answer(w, &format!("{CURL} '{}:{url}'", address(host)));
@@ -150,7 +118,7 @@ fn start_world() -> Option<Testbed> {
     skep_testkit::program("pebble")?;
     let mut bed = Testbed::new("promise", 5);
     let w = &mut bed;
-    mirror::start(w, &["wordpress:6", "mysql:5.7", "gitea:1", "postgres:15"])?;
+    mirror::start(w, &examples::APPLICATION_IMAGES)?;
     ssh::start(w, SERVERS[0], &SERVERS[1..])?;
     let serve = "serve s3 --addr 192.0.2.10:9000 --auth-key keeper,honey $DIR/store";
     ok(w, HUB, &format!("mkdir -p $DIR/store/backups; {} {serve} > rclone.log 2>&1 &", rclone.display()));
@@ -158,7 +126,8 @@ fn start_world() -> Option<Testbed> {
     for host in [SERVERS[0], SPARES[0], SPARES[1]] {
         ok(w, host, &format!("{} install", testbed::binary().display()));
     }
-    ok(w, SERVERS[0], PROJECTS);
+    ok(w, SERVERS[0], &format!("cp -r '{0}/wordpress' /srv/blog && cp -r '{0}/gitea' /srv/git", examples::DIRECTORY));
+    ok(w, SERVERS[0], ADDITIONS);
     Some(bed)
 }
 
@@ -174,7 +143,7 @@ fn four_commands(w: &mut Testbed) {
     ok(w, first, "(cd /srv/git && skep up)");
 
     let form = "weblog_title=Apiary&user_name=keeper&admin_password=honey&admin_password2=honey&admin_email=keeper@example.org";
-    answer(w, &format!("{CURL} --max-time 60 -d '{form}' '192.0.2.11:8080/wp-admin/install.php?step=2' | grep Success"));
+    answer(w, &format!("{CURL} --max-time 60 -d '{form}' '192.0.2.11:8081/wp-admin/install.php?step=2' | grep Success"));
     let repository = r#"{"name": "hive", "auto_init": true, "readme": "Default", "default_branch": "main"}"#;
     answer(w, &format!("{CURL} --max-time 60 {JSON} -d '{repository}' 192.0.2.11:3000/api/v1/user/repos"));
     ok(w, first, "skep service exec blog_wordpress sh -c 'echo picture > /var/www/html/wp-content/uploads/bee'");
@@ -231,7 +200,7 @@ fn contents(w: &mut Testbed, host: &str) -> Vec<String> {
     vec![
         format!("{:?}", Application::WordPress.rows(w, host)),
         format!("{:?}", Application::Gitea.rows(w, host)),
-        answer(w, &format!("{CURL} {at}:8080/wp-content/uploads/bee")),
+        answer(w, &format!("{CURL} {at}:8081/wp-content/uploads/bee")),
         answer(w, &format!("{CURL} {at}:3000/api/v1/repos/keeper/hive/raw/README.md")),
         ok(w, host, "skep service exec git_server cat /run/secrets/password"),
         answer(
