@@ -2,6 +2,7 @@
 //!
 //! Each page is one test with its own hosts. A command that fails is reported with its page and line.
 
+pub(crate) mod examples;
 pub(crate) mod mirror;
 mod oracle;
 pub(crate) mod page;
@@ -11,6 +12,8 @@ pub(crate) mod ssh;
 use page::{Step, steps};
 use servers::Testbed;
 use skep_playground::network::NetworkKind;
+
+use crate::hosts::ok;
 
 /// Ends the test if hosts cannot be created here.
 macro_rules! needs {
@@ -48,14 +51,34 @@ fn readme() {
     if mirror::start(&mut bed, &["nginx:latest"]).is_none() {
         return skep_testkit::skip("needs nginx and docker-registry");
     }
-    bed.follow(&read("README.md"));
+    // The transcript needs three hosts. The tutorial runs its commands.
+    let steps = read("README.md").into_iter().filter(|step| step.host.is_empty());
+    bed.follow(&steps.collect::<Vec<_>>());
+}
+
+#[test]
+fn readme_transcript_is_an_excerpt_of_the_tutorial() {
+    let transcript: Vec<Step> = read("README.md").into_iter().filter(|step| !step.host.is_empty()).collect();
+    assert!(!transcript.is_empty(), "README.md has no transcript");
+    let mut tutorial = read("docs/tutorial.md").into_iter();
+    for Step { place, host, command, output } in transcript {
+        let command = command.split(" # ").next().unwrap_or_default().trim_end();
+        let tested = tutorial.find(|step| step.host == host && step.command == command);
+        let tested = tested.unwrap_or_else(|| panic!("{place}: the tutorial does not run {command} at this point"));
+        // An omission on a line of its own would match anything.
+        let patterns: Vec<String> = tested.output.into_iter().filter(|line| line != "…").collect();
+        for line in output.iter().filter(|line| *line != "…") {
+            let is_tested = patterns.chunks(1).any(|pattern| page::missing(pattern, line).is_none());
+            assert!(is_tested, "{place}: the tutorial does not show {line}");
+        }
+    }
 }
 
 #[test]
 fn installation() {
     needs!();
     let mut bed = Testbed::new("docs/install.md", 1);
-    bed.follow(&read("docs/install.md"));
+    bed.follow(&["docs/install.md", "docs/remote-api.md", "docs/reference/install.md"].map(read).concat());
 }
 
 #[test]
@@ -68,7 +91,7 @@ fn cluster() {
     for host in ["node1", "node4"] {
         install(&mut bed, host);
     }
-    bed.follow(&read("docs/cluster.md"));
+    bed.follow(&["docs/cluster.md", "docs/drain.md"].map(read).concat());
 }
 
 #[test]
@@ -81,6 +104,16 @@ fn services_and_stacks() {
     install(&mut bed, "node1");
     bed.follow(&read("docs/services.md"));
 }
+
+/// Backups that travel between nodes, which those of the tutorial do not.
+const BACKUP_ON_A_NODE: &str = "```sh
+openssl rand -hex 32 | skep secret create backup-key -
+skep service create --name notes --constraint node.hostname==node1 --mount source=notes,target=/data \\
+    --label skep.backup=@yearly --label skep.backup.to=node:node3 --label skep.backup.secret=backup-key redis:7
+skep volume backup notes
+skep volume restore --yes notes
+skep service rm notes
+```";
 
 fn follow_tutorial(network: NetworkKind) {
     needs!();
@@ -95,15 +128,30 @@ fn follow_tutorial(network: NetworkKind) {
     // Tests never contact Let's Encrypt. Those of certificates have an authority of their own.
     let mut steps: Vec<Step> =
         read("docs/tutorial.md").into_iter().filter(|step| !step.command.contains("entry set")).collect();
+    let position = |text: &str| steps.iter().position(|step| step.command.contains(text)).expect("a step of the tutorial");
+    let [start, addition, protection, forecast] = ["swarm init", "host add", "skep protect", "swarm status"].map(position);
+    let loss = steps.iter().position(|step| step.host == "node2").expect("the tutorial loses node1");
+    // All hosts see this directory. `hosts::promise` has an object store.
+    "mkdir $DIR/backups && skep protect --to $DIR/backups".clone_into(&mut steps[protection].command);
     if network == NetworkKind::Home {
         // Hosts behind routers are workers, so the swarm needs its first host.
-        let position = |text: &str| steps.iter().position(|step| step.command.contains(text)).expect("a step of the tutorial");
-        let addition = position("host add");
-        let loss = position("systemctl stop");
         "skep host add root@192.0.2.12:2222 root@192.0.2.13:2222".clone_into(&mut steps[addition].command);
-        steps.truncate(loss);
+        steps[addition].output.clear();
+        steps[forecast].output.clear();
     }
-    bed.follow(&steps);
+    bed.follow(&steps[..start]);
+    ok(&mut bed, "node1", &format!("diff --recursive . '{}/shop'", examples::DIRECTORY));
+    bed.follow(&steps[start..loss]);
+    if network != NetworkKind::Public {
+        bed.follow(&page::steps("BACKUP_ON_A_NODE", BACKUP_ON_A_NODE));
+    }
+    match network {
+        NetworkKind::Home => return,
+        NetworkKind::Public => bed.power_off("node1"),
+        // The test bed cannot cut the power of a host behind a router.
+        _ => drop(ok(&mut bed, "node1", "systemctl stop skep")),
+    }
+    bed.follow(&steps[loss..]);
 }
 
 #[test]
@@ -140,9 +188,7 @@ fn playground() {
     needs!();
     let mut bed = Testbed::new("docs/playground.md", 1);
     install(&mut bed, "node1");
-    // The rules are for hosts whose firewall drops forwarded packets.
-    let steps = read("docs/playground.md").into_iter().filter(|step| !step.command.contains("iptables"));
-    bed.follow(&steps.collect::<Vec<_>>());
+    bed.follow(&read("docs/playground.md"));
 }
 
 /// A value for each option of `skep create` that the reference may call unsupported.
@@ -168,12 +214,12 @@ const SAMPLES: [(&str, &str); 16] = [
 #[test]
 fn unsupported_container_options_are_those_of_the_reference() {
     needs!();
-    let mut bed = Testbed::new("docs/reference.md", 1);
+    let mut bed = Testbed::new("docs/reference/containers.md", 1);
     if mirror::start(&mut bed, &["busybox:latest"]).is_none() {
         return skep_testkit::skip("needs busybox and docker-registry");
     }
     install(&mut bed, "node1");
-    let page = text("docs/reference.md");
+    let page = text("docs/reference/containers.md");
     let (code, output) = bed.run("node1", "skep create --name other busybox");
     assert_eq!(code, 0, "{output}");
     let mut wrong = Vec::new();
@@ -181,12 +227,12 @@ fn unsupported_container_options_are_those_of_the_reference() {
         // Options without a row are in the list of those that work as in Docker.
         let names_it = |line: &&str| line.contains(&format!("`{option}`"));
         let mut lines = page.lines().filter(|line| line.starts_with("| `--") || line.starts_with("`--")).filter(names_it);
-        let row = lines.next().unwrap_or_else(|| panic!("docs/reference.md does not contain {option}"));
+        let row = lines.next().unwrap_or_else(|| panic!("docs/reference/containers.md does not contain {option}"));
         let listed = row.starts_with('`') || row.split('|').nth(2).is_some_and(|works| works.trim() != "no");
         let (code, output) = bed.run("node1", &format!("skep create {option} {value} busybox"));
         if listed != (code == 0) {
             wrong.push(format!("{option} {value}: exit code {code}, but the page says {row}\n{output}"));
         }
     }
-    assert!(wrong.is_empty(), "correct docs/reference.md:\n{}", wrong.join("\n"));
+    assert!(wrong.is_empty(), "correct docs/reference/containers.md:\n{}", wrong.join("\n"));
 }

@@ -19,7 +19,7 @@ use super::page::{Step, missing};
 /// Time limit of one command. The longest one packs the release, which takes minutes on a slow machine.
 const LIMIT: Duration = Duration::from_secs(600);
 /// Commands that only show the state of the swarm. They are repeated until the output matches, as a reader would do.
-const QUERIES: [&str; 4] = [" node ls", " why ", " service ps ", " redis-cli get "];
+const QUERIES: [&str; 5] = [" node ls", " swarm status", " why ", " service ps ", " redis-cli get "];
 /// Lines of output that may wait to be read.
 const LINES: usize = 1024;
 /// The join token that pages show. It stands for the last one that was printed.
@@ -198,7 +198,7 @@ impl Testbed {
                 std::thread::sleep(Duration::from_millis(200));
                 (code, output) = self.run(host, &step.command);
             }
-            println!("{:6.1} s  {at}", begin.elapsed().as_secs_f64());
+            println!("{:6.1} s  {at}\n{}", begin.elapsed().as_secs_f64(), output.trim_end());
             let log = || self.log(host);
             assert_eq!(code, 0, "{at}\nfailed on {host} with exit code {code}:\n{output}\n{}", log());
             let missing = missing(&step.output, &output);
