@@ -73,7 +73,7 @@ pub(crate) const USAGE: &str = "  bench swarm [--smoke] [--rounds N] [--skep-onl
                          pulls       bytes from the registry for an image of 1 GB on ten nodes; needs 25 GB of disk
   bench hollow [PART…] [--nodes N] [--tasks N] [--managers N] [--observers N] [--tls] [--leader-apart] [--real-hosts] [--check]
                          real managers and 500 real agents with simulated containers. After the joins, the parts run in the
-                         given order: idle, changes, tasks, services, ingress, commands, failure. See docs/large-swarms.md
+                         given order: idle, changes, tasks, services, ingress, commands, failure. See docs/reference/large-swarms.md
                          --stay N    keep the swarm for N seconds after `commands`
                          --check     fail if bytes or work for a change grow faster than they must
   bench page [--smoke]   the streams of the web page on a swarm with 10,000 tasks: size, delay, processor time; needs root

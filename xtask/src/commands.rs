@@ -1,4 +1,4 @@
-//! `cargo xtask commands`: writes the table of commands in `docs/reference.md`. Only the binary has the whole grammar, so its test that
+//! `cargo xtask commands`: writes the table of commands in `docs/reference/commands.md`. Only the binary has the whole grammar, so its test that
 //! checks the table also writes it.
 
 use std::process::ExitCode;
@@ -7,7 +7,7 @@ use crate::workspace::{Workspace, cargo, exit_code, passes};
 
 /// Part of the usage of `cargo xtask`.
 pub(crate) const USAGE: &str =
-    "  commands               write the table of commands in docs/reference.md, and keep its notes\n";
+    "  commands               write the table of commands in docs/reference/commands.md, and keep its notes\n";
 
 /// Writes the table.
 ///
@@ -18,7 +18,7 @@ pub(crate) fn run() -> Result<ExitCode, String> {
     passes(
         cargo()
             .args(["test", "--package", "skep", "--lib", "reference_lists_all_commands"])
-            .env("SKEP_WRITE_REFERENCE", root.join("docs/reference.md"))
+            .env("SKEP_WRITE_REFERENCE", root.join("docs/reference/commands.md"))
             .current_dir(&root),
     )
     .map(exit_code)

@@ -79,7 +79,7 @@ mod tests {
     #[test]
     fn reference_lists_all_commands() {
         let written = std::env::var("SKEP_WRITE_REFERENCE").ok();
-        let path = written.as_deref().unwrap_or(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference.md"));
+        let path = written.as_deref().unwrap_or(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/commands.md"));
         let page = std::fs::read_to_string(path).unwrap();
         let (_, rest) = page.split_once("<!-- commands: written by `cargo xtask commands` -->\n").unwrap();
         let old = &rest[..rest.find("<!-- end of commands -->").unwrap()];

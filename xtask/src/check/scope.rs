@@ -18,7 +18,7 @@ pub(crate) const RELATED: &[(&str, &[&str])] = &[
     ("docs/cluster.md", &["docs::cluster"]),
     ("docs/install.md", &["docs::installation"]),
     ("docs/playground.md", &["docs::playground"]),
-    ("docs/reference.md", &["docs::unsupported_container_options"]),
+    ("docs/reference/containers.md", &["docs::unsupported_container_options"]),
     ("docs/services.md", &["docs::services_and_stacks"]),
     ("docs/tutorial.md", &["docs::tutorial"]),
     ("packaging/", &["packages::"]),

@@ -3,16 +3,19 @@
 use std::path::Path;
 
 use super::guards::{is_test, shipped};
+use crate::workspace::read;
 
+/// The generated page of all labels.
+const PAGE: &str = "docs/reference/labels.md";
 /// Crates that write the names: their owner, `types` below it, and those that only test.
 const MAY_SPELL: [&str; 7] = ["options", "types", "testkit", "e2e", "sim", "bench", "fuzz"];
 
 /// Returns the names in the generated page of all labels, in quotes.
 pub(super) fn literals(root: &Path) -> Result<Vec<String>, String> {
-    let page = std::fs::read_to_string(root.join("docs/labels.md")).map_err(|e| format!("read docs/labels.md: {e}"))?;
+    let page = read(&root.join(PAGE))?;
     let names = page.lines().filter_map(|line| line.strip_prefix("| ")?.split('`').nth(1));
     let all: Vec<String> = names.filter(|name| name.starts_with("skep.")).map(|name| format!("{name:?}")).collect();
-    if all.is_empty() { Err("docs/labels.md lists no labels: run `cargo xtask tables`".to_owned()) } else { Ok(all) }
+    if all.is_empty() { Err(format!("{PAGE} lists no labels: run `cargo xtask tables`")) } else { Ok(all) }
 }
 
 /// Returns findings about one file. `name` is its path relative to the workspace.
