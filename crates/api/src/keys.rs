@@ -121,6 +121,9 @@ async fn shown(app: &ApiState, keys: Vec<StackKey>) -> Handled<Vec<KeyView>> {
     Ok(keys.into_iter().map(view).collect())
 }
 
+/// Lists the keys of stacks.
+///
+/// - Response: an array of [`skep_own_api::access::KeyView`]
 pub(crate) async fn list(State(app): State<ApiState>) -> Handled {
     Ok(Json(shown(&app, all(&app).await?).await?).into_response())
 }
@@ -163,6 +166,10 @@ async fn change(app: &ApiState, request: KeyRequest) -> Handled<()> {
     Ok(())
 }
 
+/// Adds an SSH key that may deploy one stack.
+///
+/// - Request: [`skep_own_api::access::KeyBody`]
+/// - Response: 201 with [`skep_own_api::access::KeyView`]
 pub(crate) async fn add(State(app): State<ApiState>, body: JsonBody) -> Handled {
     let body: KeyBody = typed(body)?;
     let start = format!("add a key for stack {}", body.stack);
@@ -179,6 +186,9 @@ pub(crate) async fn add(State(app): State<ApiState>, body: JsonBody) -> Handled 
     Ok((StatusCode::CREATED, Json(stored.first())).into_response())
 }
 
+/// Removes the key of a stack. A unique beginning of its ID is enough.
+///
+/// - Response: 204
 pub(crate) async fn remove(State(app): State<ApiState>, Path(id): Path<String>) -> Handled {
     let matching: Vec<String> = all(&app).await?.into_iter().map(|key| key.id).filter(|full| full.starts_with(&id)).collect();
     if matching.len() > 1 {
@@ -202,6 +212,9 @@ async fn removal(app: &ApiState, key: &StackKey) {
 }
 
 /// Turns the connection into one with the rights of a key. The forced command of the SSH server calls this.
+///
+/// - Request: a connection upgrade (`Connection: Upgrade`, `Upgrade: tcp`)
+/// - Response: 101. The connection then serves the calls of this key
 pub(crate) async fn connect(State(app): State<ApiState>, Path(id): Path<String>, mut request: Request) -> Handled {
     let hijack = Hijack::for_tunnel(&mut request)?;
     let key = find(&app, &id).await?;

@@ -1,4 +1,8 @@
-//! Skep's own calls, below `/skep/v1`.
+//! Skep's own calls, below `/skep/v1`, for functions that Docker's API lacks. Fields are only ever added. The types are in
+//! [`skep_own_api`].
+//!
+//! `cargo xtask tables` writes `docs/reference/api.md` from the doc comments of the handlers and their types. Each handler
+//! therefore has a description, an item `- Request: …` if it reads a body, and an item `- Response: …`.
 
 pub(crate) mod alerts;
 pub(crate) mod deploys;

@@ -100,9 +100,9 @@ pub struct KeyView {
     pub fingerprint: String,
     /// Comment in the file of the public key.
     pub comment: String,
-    /// See [`KeyBody::hosts`].
+    /// Host names that the key may use besides those of the stack.
     pub hosts: Vec<String>,
-    /// See [`KeyBody::ports`].
+    /// Published ports that the key may use besides those of the stack.
     pub ports: Vec<u16>,
     /// Time at which it was added.
     pub created_at: String,

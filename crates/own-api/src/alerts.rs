@@ -60,7 +60,7 @@ pub struct AlertSettings {
     /// Address of the webhook. An empty one turns alerts off.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
-    /// Format of the messages.
+    /// Format of the messages: `slack`, `discord`, `teams`, `ntfy` or `json`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub format: Option<String>,
     /// Nanoseconds for which a problem must last.

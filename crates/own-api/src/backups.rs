@@ -12,7 +12,7 @@ pub struct BackupBody {
     /// The key of the backups.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub key: String,
-    /// Keys that version 0.1.0 took from the same file.
+    /// Other readings of the same key file, which old backups may need.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub former_keys: Vec<String>,
     /// Access to the object store.

@@ -4,7 +4,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 pub use skep_types::deploy::{DeployState, StepChange, StepState};
 
-/// The request for a deploy. [`skep_types::deploy::DeployOrder`] explains the fields.
+/// The request for a deploy.
+///
+/// [`skep_types::deploy::DeployOrder`] explains the fields.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
 pub struct DeployBody {

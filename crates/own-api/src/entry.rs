@@ -122,7 +122,7 @@ pub struct EntrySettings {
     /// Constraints, separated by commas.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node_constraints: Option<String>,
-    /// An address that a node which works takes.
+    /// An address that moves to a working node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub floating_address: Option<String>,
     /// URL that gets the addresses of the nodes that work.

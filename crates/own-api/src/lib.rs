@@ -3,6 +3,8 @@
 //!
 //! Client and daemon can be of different releases, so fields are only added, as an `Option` or with `#[serde(default)]`. Times are texts in
 //! RFC 3339 unless a field names another form. Types with secrets lack `Debug`.
+//!
+//! Users read the first paragraph of each doc comment: `cargo xtask tables` copies it to `docs/reference/api.md`.
 
 #![forbid(unsafe_code)]
 

@@ -53,7 +53,7 @@ pub struct FilesBody {
     pub project: Option<String>,
     /// Volumes that get their first files on that manager.
     pub filled: BTreeSet<String>,
-    /// For each of [`PlanView::unknown_paths`]: the answers by the ID of their node.
+    /// For each of `UnknownPaths` in the plan: the answers by the ID of their node.
     pub paths: BTreeMap<String, BTreeMap<String, PathAnswer>>,
     /// The writable paths, each with the name of the volume that it becomes. Other paths stay bind mounts.
     pub volumes: BTreeMap<String, String>,
@@ -99,7 +99,7 @@ pub struct StackServiceBody {
     pub key: String,
     /// Paths of a node that it needs. It is tied to the node that has them.
     pub paths: BTreeSet<String>,
-    /// [`PlannedService::tie`] of an earlier plan, which is kept if that is possible.
+    /// `Tie` of the service in an earlier plan, which is kept if that is possible.
     pub tie: Option<String>,
 }
 

@@ -154,9 +154,14 @@ fn secrets(headers: &HeaderMap) -> Handled<BTreeMap<String, Vec<u8>>> {
     all.into_iter().map(|(id, value)| Ok((id, STANDARD.decode(value).map_err(|_| invalid())?))).collect()
 }
 
-/// Handles `POST /skep/v1/build`. Parameters in addition to those of `POST /build`: `nocachefilter` (a stage), `cacheto`, `context`
-/// (`NAME=docker-image://IMAGE`, `NAME=URL` or `NAME=local:FOLDER`) and `allow` (`network.host`). With `folders=0`, the archive is
-/// the main context itself. With `files=1`, the files of the result are events. Secrets are in a header.
+/// Builds an image, and reports each step as an event.
+///
+/// - Query: as for `POST /build`, and also `nocachefilter` (a stage), `cacheto` (a JSON array of values of `--cache-to`),
+///   `context` (`NAME=docker-image://IMAGE`, `NAME=URL` or `NAME=local:FOLDER`) and `allow` (`network.host`). With `folders=0`,
+///   the archive is the main context itself. With `files=1`, the files of the result are events
+/// - Request: a tar archive with a folder for each context: `context` for the main one, and `dockerfile` for a Dockerfile
+///   outside of it. The header `X-Skep-Build-Secrets` is the Base64 form of a JSON object with the Base64 value of each secret
+/// - Response: a [`skep_own_api::build::BuildLine`] in each line
 pub(crate) async fn build_with_events(
     State(app): State<ApiState>,
     Query(query): Query<Vec<(String, String)>>,

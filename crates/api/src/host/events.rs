@@ -49,8 +49,11 @@ fn scope(event: &Event) -> &'static str {
 
 #[derive(Deserialize)]
 pub(crate) struct EventsQuery {
+    /// Time of the first event: seconds since 1970, a date, or an age such as `24h`.
     since: Option<String>,
+    /// Time at which the stream ends, in the same forms.
     until: Option<String>,
+    /// Docker's filters of events, as JSON.
     filters: Option<String>,
 }
 

@@ -21,22 +21,32 @@ const PIECE_LIMIT: Duration = Duration::from_secs(600);
 
 #[derive(Deserialize)]
 pub(crate) struct ImageQuery {
+    /// Name of the image.
     name: String,
 }
 
 #[derive(Deserialize)]
 pub(crate) struct PieceQuery {
+    /// Position of the piece in the uncompressed layer, in bytes.
     offset: String,
 }
 
-/// Returns the layers that the host lacks for the configuration in the body.
+/// Begins the upload of an image: returns the layers that this host lacks.
+///
+/// - Request: the configuration of the image as JSON
+/// - Response: an array of [`MissingLayer`]
 pub(crate) async fn missing(State(app): State<ApiState>, QueryFields(query): QueryFields<ImageQuery>, body: Body) -> Handled {
     let layers = app.images.missing_layers(read_json(body).await?.into(), &query.name).await?;
     let rows: Vec<_> = layers.into_iter().map(|layer| MissingLayer { diff_id: layer.diff_id, offset: layer.offset }).collect();
     Ok(Json(rows).into_response())
 }
 
-/// Stores a piece of a layer. It is read completely first, so a lost connection blocks no later attempt.
+/// Stores a piece of a layer. `digest` is its `DiffID`.
+///
+/// - Request: up to 8 MiB of the uncompressed layer, optionally with `Content-Encoding: gzip`
+/// - Response: 204
+///
+/// The piece is read completely first, so a lost connection blocks no later attempt.
 pub(crate) async fn append(
     State(app): State<ApiState>,
     Path(diff_id): Path<String>,
@@ -58,7 +68,10 @@ pub(crate) async fn append(
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-/// Creates the image with the configuration in the body.
+/// Ends the upload of an image: verifies its layers, and gives it its name.
+///
+/// - Request: the configuration of the image as JSON
+/// - Response: 201 with [`StoredImage`]
 pub(crate) async fn complete(State(app): State<ApiState>, QueryFields(query): QueryFields<ImageQuery>, body: Body) -> Handled {
     let id = app.images.complete(read_json(body).await?.into(), &query.name).await?;
     Ok((StatusCode::CREATED, Json(StoredImage { id })).into_response())

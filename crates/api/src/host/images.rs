@@ -378,13 +378,20 @@ pub(crate) async fn distribution(
     .into_response())
 }
 
-/// Returns the manifest or index of an image in its registry, as the registry sends it.
+/// Returns the manifest or index of an image in its registry.
+///
+/// - Request: no body; credentials of the registry in the header `X-Registry-Auth`
+/// - Response: the document as the registry sends it, with its media type
 pub(crate) async fn manifest(State(app): State<ApiState>, Path(name): Path<String>, headers: HeaderMap) -> Handled {
     let found = app.images.distribution(&name, auth::credentials(&headers)).await?;
     Ok(([(header::CONTENT_TYPE, found.media_type)], found.manifest).into_response())
 }
 
-/// Returns the paths that an image declares as volumes, without pulling it. The first image for Linux stands for its index.
+/// Returns the paths that an image declares as volumes, without pulling it. The image is one of a registry or of the swarm. The
+/// first image for Linux stands for its index.
+///
+/// - Request: no body; credentials of the registry in the header `X-Registry-Auth`
+/// - Response: an array of strings
 pub(crate) async fn volumes(State(app): State<ApiState>, Path(name): Path<String>, headers: HeaderMap) -> Handled {
     let unknown = || ApiError::invalid(format!("read the volumes of {name}: it has no image for Linux"));
     let mut found = app.images.distribution(&name, auth::credentials(&headers)).await?;

@@ -34,6 +34,7 @@ pub(crate) fn shown(v: &VolumeInfo) -> Value {
 
 #[derive(Deserialize)]
 pub(crate) struct ListQuery {
+    /// Docker's filters of volumes, as JSON.
     pub(crate) filters: Option<String>,
 }
 

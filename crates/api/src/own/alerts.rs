@@ -53,10 +53,17 @@ async fn request(app: &ApiState, request: AlertRequest) -> Handled {
     }
 }
 
+/// Returns the settings of alerts and the current problems.
+///
+/// - Response: [`AlertStatus`]
 pub(crate) async fn get(State(app): State<ApiState>) -> Handled {
     request(&app, AlertRequest::Get).await
 }
 
+/// Changes the settings of alerts.
+///
+/// - Request: [`AlertSettings`]
+/// - Response: [`AlertStatus`]
 pub(crate) async fn configure(State(app): State<ApiState>, body: JsonBody) -> Handled {
     let body: AlertSettings = typed(body)?;
     let url = body.url.map(Secret);
@@ -75,6 +82,9 @@ fn format(name: &str) -> Handled<AlertFormat> {
     AlertFormat::ALL.into_iter().find(|format| format.as_str() == name).ok_or_else(invalid)
 }
 
+/// Sends a test message to the webhook.
+///
+/// - Response: [`AlertStatus`], after the message was delivered
 pub(crate) async fn test(State(app): State<ApiState>) -> Handled {
     request(&app, AlertRequest::Test).await
 }

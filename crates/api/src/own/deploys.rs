@@ -26,14 +26,24 @@ pub(super) async fn call(app: &ApiState, stack: String, request: DeployRequest) 
     }
 }
 
+/// Returns the latest deploy of a stack.
+///
+/// - Response: [`DeployView`]; 404 with the reason `no-deploy` if there is none
 pub(crate) async fn inspect(State(app): State<ApiState>, Path(stack): Path<String>) -> Handled {
     Ok(Json(shown(&*call(&app, stack, DeployRequest::Get).await?)).into_response())
 }
 
+/// Takes back the deploy in progress.
+///
+/// - Response: [`DeployView`]
 pub(crate) async fn cancel(State(app): State<ApiState>, Path(stack): Path<String>) -> Handled {
     Ok(Json(shown(&*call(&app, stack, DeployRequest::Cancel).await?)).into_response())
 }
 
+/// Starts a deploy of complete service specs, without a plan.
+///
+/// - Request: [`DeployBody`]
+/// - Response: [`DeployView`]
 pub(crate) async fn create(State(app): State<ApiState>, Path(stack): Path<String>, body: JsonBody) -> Handled {
     let body = DeployBody::deserialize(body.value()).map_err(|e| ApiError::invalid(format!("deploy stack {stack}: {e}")))?;
     if !(1..=MAX_SERVICES).contains(&(body.services.len() + body.remove.len())) {

@@ -62,10 +62,17 @@ async fn request(app: &ApiState, request: EntryRequest) -> Handled {
     Ok(Json(shown(*call(app, request).await?)).into_response())
 }
 
+/// Returns the host names of all services with their certificates, and the settings of the entry.
+///
+/// - Response: [`EntryView`]
 pub(crate) async fn get(State(app): State<ApiState>) -> Handled {
     request(&app, EntryRequest::Get).await
 }
 
+/// Changes the settings of the entry. `FloatingAddress` and `AddressHook` cannot be combined with other settings.
+///
+/// - Request: [`EntrySettings`]
+/// - Response: [`EntryView`]
 pub(crate) async fn configure(State(app): State<ApiState>, body: JsonBody) -> Handled {
     let mut body: EntrySettings = typed(body)?;
     if body.floating_address.is_some() || body.address_hook.is_some() {
@@ -94,6 +101,10 @@ pub(crate) async fn configure(State(app): State<ApiState>, body: JsonBody) -> Ha
     request(&app, change).await
 }
 
+/// Orders new certificates for host names.
+///
+/// - Request: [`RenewalBody`]
+/// - Response: [`EntryView`]
 pub(crate) async fn renew(State(app): State<ApiState>, body: JsonBody) -> Handled {
     let RenewalBody { all, hosts } = typed(body)?;
     if all != hosts.is_empty() {

@@ -44,7 +44,9 @@ const MAX_NAMES: usize = 1000;
 pub(crate) struct RequestsQuery {
     /// Host name. All if it is missing.
     host: Option<String>,
+    /// With `1`, the stream continues with new requests.
     follow: Option<String>,
+    /// Number of earlier requests, [`TAIL`] by default. `all` means the limit, [`MAX_TAIL`].
     tail: Option<String>,
 }
 
@@ -185,6 +187,9 @@ async fn send(app: ApiState, mut items: mpsc::Receiver<LogItem>, tail: usize, fo
     }
 }
 
+/// Streams the logged requests for host names from all nodes.
+///
+/// - Response: a [`RequestLine`] in each line
 pub(crate) async fn logs(State(app): State<ApiState>, QueryFields(query): QueryFields<RequestsQuery>) -> Handled {
     let tail = match query.tail.as_deref().unwrap_or_default() {
         "" => TAIL,

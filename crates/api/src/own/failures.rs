@@ -23,6 +23,10 @@ use crate::{ApiState, body};
 /// Max nodes whose failure is simulated, managers first. The time of a simulation grows with the tasks of its node.
 const MAX_NODES: usize = 100;
 
+/// Reports what the swarm would lose if one node failed. It simulates the failure of up to [`MAX_NODES`] ready nodes, managers
+/// first.
+///
+/// - Response: [`Failures`]
 pub(crate) async fn failures(State(app): State<ApiState>) -> Handled {
     let all = nodes::fetch(&app, ControlRequest::ListNodes).await?;
     let mut ready: Vec<NodeView> = all.iter().filter(|view| view.node.state == NodeState::Ready).cloned().collect();

@@ -18,6 +18,10 @@ use crate::body::JsonBody;
 use crate::error::{ApiError, Handled};
 use crate::swarm::services;
 
+/// Reports what a change would do to the tasks. It writes nothing. Nodes and services in the response are IDs.
+///
+/// - Request: [`ForecastBody`]
+/// - Response: [`Forecast`]
 pub(crate) async fn forecast(State(app): State<ApiState>, body: JsonBody) -> Handled {
     let request = read(&app, body).await?;
     let leaves_node = matches!(

@@ -20,6 +20,9 @@ use crate::keys::earlier::is_of_key;
 use crate::swarm::settings_json::OwnFields;
 use crate::swarm::spec_write;
 
+/// Lists the deploys of a stack.
+///
+/// - Response: an array of [`HistoryEntry`], newest first
 pub(crate) async fn history(State(app): State<ApiState>, Path(stack): Path<String>) -> Handled {
     // Only the administrator's sockets manage keys.
     let is_key = app.keys.is_none();

@@ -31,7 +31,9 @@ fn cores(load: Load) -> f64 {
     (f64::from(load.cores) * 1e4).round() / 1e4
 }
 
-/// Returns the current load of this host: `[cores, bytes]` for each running task or container, and for the host.
+/// Returns the current load of this host and its containers.
+///
+/// - Response: `{Tasks: {ID: [cores, bytes]}, Node: [cores, bytes]}`
 pub(crate) async fn now(State(app): State<ApiState>) -> Handled {
     let load = app.containers.load_now().await?;
     let shown = |load: Load| json!([cores(load), load.memory]);
@@ -41,8 +43,11 @@ pub(crate) async fn now(State(app): State<ApiState>) -> Handled {
 
 #[derive(Deserialize)]
 pub(crate) struct LoadQuery {
+    /// ID of a task, or of a container of this host.
     task: Option<String>,
+    /// ID of a service. The response has a series for each of its tasks.
     service: Option<String>,
+    /// ID of a node.
     node: Option<String>,
 }
 
@@ -56,7 +61,10 @@ fn shown(history: &LoadHistory) -> Value {
     json!({"Step": history.step, "Start": history.start, "Series": series.collect::<Vec<_>>()})
 }
 
-/// Returns what this host has recorded: about itself, or about one of its tasks or services.
+/// Returns the load that this host has recorded. Without `task` and `service`, it is that of the host itself. `node` has no
+/// effect.
+///
+/// - Response: `{Step, Start, Series: [{ID, Name, Cpu, Memory}]}`, as for `load`
 pub(crate) async fn recorded(State(app): State<ApiState>, QueryFields(query): QueryFields<LoadQuery>) -> Handled {
     let filter = match (query.task, query.service) {
         (Some(task), _) => LoadFilter::Task(task),
@@ -121,7 +129,11 @@ impl LoadSelection {
     }
 }
 
-/// Returns the load of the last 24 hours of a task, a service or a node.
+/// Returns the load of the last 24 hours of a task, a service or a node. Give exactly one parameter.
+///
+/// - Response: `{Step, Start, Series: [{ID, Name, Cpu, Memory}]}`. The arrays `Cpu` (cores) and `Memory` (bytes) have a value
+///   or null every `Step` seconds from `Start`, in seconds since 1970. Beyond [`MAX_SERIES`] series, the last one is the sum of
+///   the remaining ones
 pub(crate) async fn history(State(app): State<ApiState>, QueryFields(query): QueryFields<LoadQuery>) -> Handled {
     if let LoadQuery { task: Some(id), service: None, node: None } = &query {
         let own = app.containers.load_history(&LoadFilter::Task(id.clone())).await;

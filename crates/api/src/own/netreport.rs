@@ -37,10 +37,16 @@ fn shown(report: NetworkReport) -> NetworkState {
     }
 }
 
+/// Returns this host's network state in the kernel, and how it differs from the expected state.
+///
+/// - Response: [`NetworkState`]
 pub(crate) async fn dump(State(app): State<ApiState>) -> Handled {
     Ok(Json(shown(app.networks.report(false, Vec::new()).await)).into_response())
 }
 
+/// Checks this host's network, and probes the other nodes. This takes several seconds.
+///
+/// - Response: [`NetworkState`] with `Findings`
 pub(crate) async fn doctor(State(app): State<ApiState>) -> Handled {
     let managers = app.cluster.info().await.managers;
     Ok(Json(shown(app.networks.report(true, managers).await)).into_response())

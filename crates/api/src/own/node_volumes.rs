@@ -33,11 +33,15 @@ const SERVICE: &str = "com.docker.swarm.service.name";
 /// Query of `GET /skep/v1/volumes`.
 #[derive(Deserialize)]
 pub(crate) struct NodeVolumesQuery {
+    /// As for `GET /volumes`.
     filters: Option<String>,
     /// With any value, the copies that this host keeps as a standby are listed, too.
     standbys: Option<String>,
 }
 
+/// Lists the volumes of this host with their sizes and users.
+///
+/// - Response: an array of [`NodeVolume`]
 pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryFields<NodeVolumesQuery>) -> Handled {
     let (volumes, _) = find(&app, query.filters.as_deref()).await?;
     let containers = admission::containers(&app).await?;
@@ -66,7 +70,9 @@ pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryF
     Ok(Json(rows).into_response())
 }
 
-/// Lists the replaced files that this host keeps.
+/// Lists the files that moves and restores have replaced on this host.
+///
+/// - Response: an array of [`NodeVolume`], each with `Kept`
 pub(crate) async fn kept(State(app): State<ApiState>, QueryFields(query): QueryFields<ListQuery>) -> Handled {
     let mut rows = Vec::new();
     for (kept, size) in app.volumes.kept(MEASURING).await {
@@ -79,7 +85,9 @@ pub(crate) async fn kept(State(app): State<ApiState>, QueryFields(query): QueryF
     Ok(Json(rows).into_response())
 }
 
-/// Deletes replaced files of a volume.
+/// Deletes replaced files of a volume on this host. `id` is that in `Kept`, or `all`.
+///
+/// - Response: 204
 pub(crate) async fn remove_kept(State(app): State<ApiState>, Path((volume, id)): Path<(String, String)>) -> Handled {
     app.volumes.remove_kept(&volume, &id).await?;
     Ok(no_content())
@@ -88,10 +96,13 @@ pub(crate) async fn remove_kept(State(app): State<ApiState>, Path((volume, id)):
 /// Query of `DELETE /skep/v1/preview-volumes`.
 #[derive(Deserialize)]
 pub(crate) struct PreviewQuery {
+    /// Name of the preview's stack.
     stack: String,
 }
 
 /// Removes the volumes of a preview on this host, except for those that containers use.
+///
+/// - Response: [`RemainingVolumes`]
 pub(crate) async fn remove_preview(State(app): State<ApiState>, QueryFields(query): QueryFields<PreviewQuery>) -> Handled {
     let mut in_use = Vec::new();
     for volume in app.volumes.list().await.0.iter().filter(|volume| volume.preview() == Some(&query.stack)) {
@@ -104,7 +115,10 @@ pub(crate) async fn remove_preview(State(app): State<ApiState>, QueryFields(quer
     Ok(Json(RemainingVolumes { in_use }).into_response())
 }
 
-/// Lets the task that uses a volume run on another node, with the files there.
+/// Lets the tasks that use a volume run on another node, with the files there.
+///
+/// - Request: [`UseBody`]
+/// - Response: 204
 pub(crate) async fn choose(State(app): State<ApiState>, Path(volume): Path<String>, body: JsonBody) -> Handled {
     let UseBody { node, accept_age, empty } = typed(body)?;
     let node = nodes::own(&app, node).await;

@@ -95,6 +95,10 @@ fn shown(access: &PageAccess) -> Session {
     }
 }
 
+/// Creates a link to the web page.
+///
+/// - Request: [`LinkBody`]
+/// - Response: 201 with [`CreatedLink`]
 pub(crate) async fn create_link(
     State(app): State<ApiState>,
     Extension(client): Extension<ClientIdentity>,
@@ -122,11 +126,17 @@ async fn request(app: &ApiState, request: PageRequest) -> Handled<Vec<PageAccess
     }
 }
 
+/// Lists the links to the web page and their sessions.
+///
+/// - Response: an array of [`Session`]
 pub(crate) async fn sessions(State(app): State<ApiState>) -> Handled {
     let all = request(&app, PageRequest::List).await?;
     Ok(Json(all.iter().map(shown).collect::<Vec<_>>()).into_response())
 }
 
+/// Ends a session of the web page, or removes an unused link.
+///
+/// - Response: 204
 pub(crate) async fn remove(State(app): State<ApiState>, Path(id): Path<String>) -> Handled {
     request(&app, PageRequest::Remove { id }).await?;
     Ok(no_content())

@@ -47,10 +47,13 @@ static VIEWS: Semaphore = Semaphore::const_new(MAX_VIEWS);
 
 #[derive(Deserialize)]
 pub(crate) struct ViewQuery {
-    /// IDs or names of services and tasks, separated by commas.
+    /// IDs or names of 1 to [`MAX_TARGETS`] services and tasks, separated by commas.
     of: Option<String>,
+    /// Number of earlier lines, or `all`. By default [`TAIL`], and all with `since`.
     tail: Option<String>,
+    /// Time of the first line, as for `GET /services/ID/logs`.
     since: Option<String>,
+    /// With `1`, the stream continues with new lines.
     follow: Option<String>,
 }
 
@@ -220,7 +223,13 @@ async fn open(app: &ApiState, query: &ViewQuery) -> Handled<mpsc::Receiver<LogIt
     Ok(lines)
 }
 
-/// Streams logs as JSON lines. Errors are sent as a line, because pages cannot read the response to a failed handshake.
+/// Streams the logs of several services and tasks. A manager serves [`MAX_VIEWS`] such streams.
+///
+/// - Request: a WebSocket handshake
+/// - Response: JSON lines in binary messages: `{Time, Service, Task, Node, Stream, Line}`; `{Dropped}` with a number of lines
+///   if the client was too slow; `{Error}`
+///
+/// Errors are sent as a line, because pages cannot read the response to a failed handshake.
 pub(crate) async fn logs(
     State(app): State<ApiState>,
     QueryFields(query): QueryFields<ViewQuery>,

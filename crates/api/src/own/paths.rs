@@ -24,9 +24,13 @@ const LOCAL: [&str; 7] = ["bcachefs", "btrfs", "ext3", "ext4", "f2fs", "xfs", "z
 /// Query of `GET /skep/v1/paths`.
 #[derive(Deserialize)]
 pub(crate) struct PathQuery {
+    /// An absolute path.
     path: String,
 }
 
+/// Describes a path of this host, and whether it can be a volume. For a key, no path exists.
+///
+/// - Response: [`HostPath`]
 pub(crate) async fn describe(State(app): State<ApiState>, QueryFields(query): QueryFields<PathQuery>) -> Handled {
     let path = query.path;
     if !path.starts_with('/') {

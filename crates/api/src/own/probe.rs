@@ -14,6 +14,10 @@ use crate::body::JsonBody;
 use crate::error::{ApiError, Handled};
 use crate::swarm::remote::RemoteApi;
 
+/// Sends an HTTP request to the ports on which a container of this host listens.
+///
+/// - Request: [`ProbeRequest`]
+/// - Response: [`PortAnswers`], by TCP port. Ports that got no request have `"Missing"`
 pub(crate) async fn answer(State(app): State<ApiState>, Path(id): Path<String>, body: JsonBody) -> Handled {
     let request =
         ProbeRequest::deserialize(body.value()).map_err(|e| ApiError::invalid(format!("probe container {id}: {e}")))?;

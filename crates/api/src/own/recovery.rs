@@ -14,6 +14,9 @@ use crate::ApiState;
 use crate::body::JsonBody;
 use crate::error::{ApiError, Handled};
 
+/// Returns the state of the backup of the stacks, which `skep recover` reads.
+///
+/// - Response: [`RecoveryReport`]
 pub(crate) async fn status(State(app): State<ApiState>) -> Handled {
     let RecoveryStatus { target, state, is_current } = app.cluster.recovery_status().await?;
     let report = RecoveryReport {
@@ -26,6 +29,12 @@ pub(crate) async fn status(State(app): State<ApiState>) -> Handled {
     Ok(Json(report).into_response())
 }
 
+/// Carries out one step of `skep recover`. The step `plan` chooses the backups and writes nothing, `objects` brings back the
+/// images and the objects that services need, `volume` restores a volume with those of its group, `stack` starts a deploy of
+/// the missing services of a stack, and `replace` ends a rehearsal.
+///
+/// - Request: [`RecoveryBody`]
+/// - Response: [`RecoveryView`] when the step is done. `stack` does not wait for its deploy
 pub(crate) async fn step(State(app): State<ApiState>, Path(step): Path<String>, body: JsonBody) -> Handled {
     let RecoveryBody { source, stacks_key, stacks, volume_origins, replace, name } = typed(body)?;
     let step = match (step.as_str(), name.is_empty()) {

@@ -84,6 +84,9 @@ fn by_load(objects: &SwarmObjects, loads: Vec<(TaskId, TaskLoad)>, now: Time) ->
     all
 }
 
+/// Returns the current load of all services.
+///
+/// - Response: an array of [`ServiceLoad`], the busiest first
 pub(crate) async fn services(State(app): State<ApiState>) -> Handled {
     let (now, loads) = match app.cluster.call(ControlRequest::GetLoads).await? {
         ControlResponse::Loads { now, tasks } => (now, tasks),

@@ -27,9 +27,11 @@ const NOT_RUN: [i64; 2] = [126, 127];
 
 #[derive(Deserialize)]
 pub(crate) struct ShellQuery {
-    /// The program with its arguments, separated by spaces.
+    /// The program with its arguments, separated by spaces. By default `bash`, `ash` or `sh`.
     command: Option<String>,
+    /// Columns of the terminal, 80 by default.
     width: Option<u16>,
+    /// Rows of the terminal, 24 by default.
     height: Option<u16>,
 }
 
@@ -47,7 +49,13 @@ fn resize_path(exec: &str, text: &str) -> Option<String> {
     Some(format!("/exec/{exec}/resize?h={}&w={}", side("Height")?, side("Width")?))
 }
 
-/// Opens a shell. Errors are sent as a text message, because pages cannot read the response to a failed handshake.
+/// Opens a shell in a task, or in a container of this host.
+///
+/// - Request: a WebSocket handshake. Binary messages are the input; a text message `{Width, Height}` changes the size of the
+///   terminal
+/// - Response: binary messages with the output, then a text message `{ExitCode}` or `{Error}`
+///
+/// Errors are sent as a text message, because pages cannot read the response to a failed handshake.
 pub(crate) async fn shell(
     State(app): State<ApiState>,
     Path(target): Path<String>,

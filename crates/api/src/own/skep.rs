@@ -1,74 +1,4 @@
-//! Skep's own API, `/skep/v1/…`, for functions that Docker's API lacks. Fields are only ever added. The types are in [`skep_own_api`].
-//!
-//! | Route | Body or parameters | Response |
-//! |---|---|---|
-//! | `GET /skep/v1/swarm/status` | | `Status` |
-//! | `GET /skep/v1/swarm/failures` | | `Failures` |
-//! | `GET /skep/v1/swarm/images` | `filters`: `reference`, `node` | `[ListedImage]`: images that no registry has, and those of services |
-//! | `GET /skep/v1/swarm/backup` | | the backup |
-//! | `POST /skep/v1/swarm/restore` | the backup; `listen-addr`, `advertise-addr`; header `X-Skep-Unlock-Key` if it is encrypted | ID of this node as a JSON string |
-//! | `POST /skep/v1/swarm/renew` | `RenewBody` | empty |
-//! | `POST /skep/v1/join-tokens` | `TokenBody` | `CreatedToken` |
-//! | `GET /skep/v1/alerts` | | `AlertStatus` |
-//! | `POST /skep/v1/alerts` | `AlertSettings` | the same |
-//! | `POST /skep/v1/alerts/test` | | the same, after a test message was delivered |
-//! | `GET /skep/v1/entry` | | `EntryView` |
-//! | `POST /skep/v1/entry` | `EntrySettings` | the same |
-//! | `POST /skep/v1/entry/renew` | `RenewalBody` | the same |
-//! | `POST /skep/v1/entry/check` | `CheckBody` | `CheckResult` |
-//! | `GET /skep/v1/timeline` | as `GET /events` | all recorded events of the swarm as JSON lines, then new ones |
-//! | `POST /skep/v1/ui/links` | `LinkBody` | `CreatedLink` |
-//! | `GET /skep/v1/ui/sessions` | | `[Session]` |
-//! | `DELETE /skep/v1/ui/sessions/{id}` | | empty |
-//! | `POST /skep/v1/build` | as `POST /build`, and the parameters in `builds`; the archive has a folder for each context | a `BuildLine` in each line |
-//! | `POST /skep/v1/tasks/{id}/tunnel` | connection upgrade | a connection to the task's node that serves the API of its container |
-//! | `POST /skep/v1/nodes/{id}/tunnel` | connection upgrade | a connection to the node that serves `/skep/v1/network/…`, `/skep/v1/load/…`, and the calls that list, inspect, remove, back up and restore its volumes |
-//! | `GET /skep/v1/why/{service or task}` | | `{Lines, Errors: [{Time, Task, Node, State, Error, Count}]}`: why it does not run |
-//! | `POST /skep/v1/forecast` | `ForecastBody` | `Forecast`; nothing is written |
-//! | `GET /skep/v1/watch/all` | | all objects of the swarm as rows for lists |
-//! | `GET /skep/v1/watch` | `since`: index of the rows that the client has; WebSocket | changes as JSON lines |
-//! | `GET /skep/v1/logs` | WebSocket; `of` (services and tasks, separated by commas), `tail` (default: 200), `since`, `follow` | JSON lines: `{Time, Service, Task, Node, Stream, Line}`; `{Dropped: N}` if the client was too slow; `{Error}` |
-//! | `GET /skep/v1/shell/{task or container of this host}` | WebSocket; `command` (default: any shell), `width`, `height` | binary messages: terminal; text messages: `{Width, Height}` from the client, `{ExitCode}` or `{Error}` to it |
-//! | `GET /skep/v1/load` | `task`, `service` or `node` | load of the last 24 hours: `{Step, Start, Series: [{ID, Name, Cpu: [cores], Memory: [bytes]}]}` |
-//! | `GET /skep/v1/load/now` | | current load of this host: `{Tasks: {ID: [cores, bytes]}, Node: [cores, bytes]}` |
-//! | `GET /skep/v1/load/services` | | `[ServiceLoad]`, the busiest first |
-//! | `GET /skep/v1/load/recorded` | `task` or `service` (default: the host) | the same as `load`, from this host only |
-//! | `GET /skep/v1/volumes` | `filters` as for `GET /volumes` | `[NodeVolume]` of this host |
-//! | `POST /skep/v1/containers/{id}/probe` | `ProbeRequest` | `PortAnswers` |
-//! | `GET /skep/v1/paths` | `path` | `HostPath` |
-//! | `GET /skep/v1/kept-volumes` | `filters` | replaced files on this host, in the same form, with `Kept: {ID, Until}` |
-//! | `DELETE /skep/v1/kept-volumes/{name}/{ID or all}` | | empty |
-//! | `DELETE /skep/v1/preview-volumes` | `stack` | `RemainingVolumes`; the others on this host are removed |
-//! | `GET /skep/v1/swarm-volumes` | | `[SwarmVolume]` |
-//! | `GET /skep/v1/swarm-volumes/{name}/nodes` | | IDs of the nodes with its files: the holder, or without a record all that report files |
-//! | `POST /skep/v1/volumes/{name}/use` | `UseBody` | empty; the tasks that use the volume move there |
-//! | `POST /skep/v1/volumes/{name}/move` | `MoveBody` | `MoveStatus` |
-//! | `GET /skep/v1/volumes/{name}/move` | | the same for the latest move |
-//! | `DELETE /skep/v1/volumes/{name}/move` | | the same; the move is cancelled |
-//! | `POST /skep/v1/images/{image}` | | `{ID}`: the daemon has got an image that no registry has from another node |
-//! | `POST /skep/v1/platforms/{image}` | `PlatformsBody` | empty: the name stands for these images |
-//! | `POST /skep/v1/uploads/missing` | the configuration of an image; `name` | the layers that this host lacks: `[{DiffID, Offset}]`. `Offset` is the number of uncompressed bytes that have arrived |
-//! | `PATCH /skep/v1/uploads/layers/{DiffID}` | up to 8 MiB of the uncompressed layer, optionally with `Content-Encoding: gzip`; `offset` | empty |
-//! | `POST /skep/v1/uploads/image` | the configuration; `name` | `{ID}`: the layers are verified, and the image has the name |
-//! | `POST /skep/v1/volumes/{name}/backup` | `BackupBody` | progress as JSON lines, as for `POST /images/create`. The last line has the status `done`, with the sent bytes and the size, or an error. Disconnecting cancels the backup |
-//! | `POST /skep/v1/backups` | `BackupBody` | `[Backup]`, oldest first |
-//! | `POST /skep/v1/backups/check` | the same | the same, after all packs were read |
-//! | `POST /skep/v1/swarm-backups/{name}/{work}` | `BackupBody`. `work` is `list`, `check`, `choose`, `to-volume`, `to-directory` or `restore` | `BackupWork` when the node has done the work. `restore` answers at once |
-//! | `POST /skep/v1/swarm-backups/{name}/make` | `{}` | the same when the managers have made the scheduled backup out of turn. `Backups` has `{Volume, Time, Size, Sent}` for each volume of this moment |
-//! | `GET /skep/v1/recovery` | | `RecoveryReport` |
-//! | `POST /skep/v1/recovery/{step}` | `RecoveryBody` | `RecoveryView` when the step is done. `stack` only starts its deploy |
-//! | `POST /skep/v1/backups/restore` | `BackupBody` | progress as for a backup |
-//! | `GET /skep/v1/image-volumes/{image}` | header `X-Registry-Auth` | the paths that an image of a registry or of the swarm declares as volumes |
-//! | `GET /skep/v1/manifests/{image}` | header `X-Registry-Auth` | the manifest or index of an image in its registry, unchanged |
-//! | `GET /skep/v1/stacks/{name}/history` | | `[HistoryEntry]`, newest first |
-//! | `GET`, `POST`, `DELETE /skep/v1/stacks/{name}/deploy` | `DeployBody` for `POST` | the latest deploy. `POST` starts one, and `DELETE` takes it back |
-//! | `POST /skep/v1/stacks/{name}/plan`, `/apply` | `StackBody` | `PlanView`; `AppliedView` |
-//! | `POST /skep/v1/stacks/{name}/rollback` | `RollbackBody` | `StartedRollback` |
-//! | `POST /skep/v1/services/{id}/rebalance` | | empty. The service has the field `RebalancingSince` until its tasks are evenly spread over the nodes |
-//! | `GET /skep/v1/services/{id}/scale-trial` | settings of autoscaling, such as `cpu=60%25` | `Trial` |
-//! | `GET /skep/v1/services/{id}/scale-history` | | the recorded load for each target of autoscaling, as the average of the tasks: `{Start, Step, Replicas: [number], Targets: [{Metric, Target, Averages}]}` |
-//! | `GET /skep/v1/network/dump` | | this host's network state in the kernel, and how it differs from the expected state |
-//! | `GET /skep/v1/network/doctor` | | the same with `Findings`, for which other nodes are probed; takes several seconds |
+//! `/skep/v1/swarm/…`, join tokens with limits, and tunnels to tasks, nodes and ports.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -146,10 +76,16 @@ fn shown(s: &SwarmStatus) -> Status {
     }
 }
 
+/// Returns the state of the managers: quorum, leader, log and certificates.
+///
+/// - Response: [`Status`]
 pub(crate) async fn status(State(app): State<ApiState>) -> Handled {
     Ok(Json(shown(&app.cluster.status().await?)).into_response())
 }
 
+/// Returns a backup of the managers' state.
+///
+/// - Response: the backup as `application/octet-stream`
 pub(crate) async fn backup(State(app): State<ApiState>) -> Handled {
     let bytes = app.cluster.backup().await?;
     Ok(([(header::CONTENT_TYPE, "application/octet-stream")], bytes).into_response())
@@ -158,10 +94,16 @@ pub(crate) async fn backup(State(app): State<ApiState>) -> Handled {
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct RestoreQuery {
+    /// As `--listen-addr` of `swarm init`.
     listen_addr: Option<String>,
+    /// As `--advertise-addr` of `swarm init`.
     advertise_addr: Option<String>,
 }
 
+/// Restores a swarm on this host from a backup of the managers' state.
+///
+/// - Request: the backup, at most 1 GiB; the header `X-Skep-Unlock-Key` if it is encrypted
+/// - Response: the ID of this node as a JSON string
 pub(crate) async fn restore(
     State(app): State<ApiState>,
     QueryFields(query): QueryFields<RestoreQuery>,
@@ -192,6 +134,10 @@ fn new_address(app: &ApiState, text: &str) -> Handled<(Ipv4Addr, AdvertiseFrom)>
     if hostport::split(text).1.is_some() { Err(wrong()) } else { Ok((addr, from)) }
 }
 
+/// Replaces the certificate of this node. The node can also get new addresses.
+///
+/// - Request: [`RenewBody`]
+/// - Response: empty
 pub(crate) async fn renew(State(app): State<ApiState>, body: JsonBody) -> Handled {
     let RenewBody { join_token: token, remote_addr: remote, advertise_addr } = typed(body)?;
     let remote = if remote.is_empty() { remote } else { hostport::with_port(&remote, 2377) };
@@ -200,6 +146,10 @@ pub(crate) async fn renew(State(app): State<ApiState>, body: JsonBody) -> Handle
     Ok(StatusCode::OK.into_response())
 }
 
+/// Creates a join token with a limited lifetime or number of uses.
+///
+/// - Request: [`TokenBody`]
+/// - Response: 201 with [`CreatedToken`]
 pub(crate) async fn create_join_token(State(app): State<ApiState>, body: JsonBody) -> Handled {
     let body: TokenBody = typed(body)?;
     let role = read_role(&body.role)?;
@@ -215,16 +165,28 @@ pub(crate) async fn create_join_token(State(app): State<ApiState>, body: JsonBod
 }
 
 /// Opens a connection to the container of a task on any node.
+///
+/// - Request: a connection upgrade (`Connection: Upgrade`, `Upgrade: tcp`)
+/// - Response: 101. The connection then serves the Engine API for this container only: inspect, logs, top, stats, copies, exec,
+///   attach, resize, wait and kill, and the routes `probe` and `ports`
 pub(crate) async fn tunnel(State(app): State<ApiState>, Path(task): Path<String>, request: Request) -> Handled {
     join(request, app.cluster.tunnel(&task)).await
 }
 
-/// Opens a connection to a node's network state.
+/// Opens a connection to the API of another node.
+///
+/// - Request: a connection upgrade (`Connection: Upgrade`, `Upgrade: tcp`)
+/// - Response: 101. The connection then serves `/_ping`, `/version`, `/info`, `/events`, the inspection of images, the
+///   inspection and removal of a volume, and these routes below `/skep/v1`: `network/…`, `load/now`, `load/recorded`, `paths`,
+///   `build`, `volumes`, `volumes/{name}/backup`, `backups…`, `kept-volumes…` and `preview-volumes`
 pub(crate) async fn node_tunnel(State(app): State<ApiState>, Path(node): Path<String>, request: Request) -> Handled {
     join(request, app.cluster.network_tunnel(&node)).await
 }
 
 /// Opens a connection to a TCP port of a container on this host.
+///
+/// - Request: a connection upgrade (`Connection: Upgrade`, `Upgrade: tcp`)
+/// - Response: 101. The connection then leads to the port
 pub(crate) async fn port_tunnel(
     State(app): State<ApiState>,
     Path((id, port)): Path<(String, u16)>,

@@ -41,11 +41,20 @@ async fn make_plan(app: &ApiState, stack: &str, goal: &StackGoal, simulates: boo
     Ok(plan)
 }
 
+/// Returns the changes that `apply` would make. It writes nothing.
+///
+/// - Request: [`StackBody`]
+/// - Response: [`skep_own_api::plan::PlanView`]
 pub(crate) async fn plan(State(app): State<ApiState>, Path(stack): Path<String>, request: Request<Body>) -> Handled {
     let goal = goal::read(&app, &stack, read_body(request).await?).await?;
     Ok(Json(view::plan(&make_plan(&app, &stack, &goal, true).await?)).into_response())
 }
 
+/// Deploys, rolls back, protects or removes a stack. It writes networks, secrets and configs, and starts the deploy of the
+/// services without waiting for it.
+///
+/// - Request: [`StackBody`]
+/// - Response: [`AppliedView`]
 pub(crate) async fn apply(State(app): State<ApiState>, Path(stack): Path<String>, request: Request<Body>) -> Handled {
     let mut body = read_body(request).await?;
     let accepted = body.accepted.take();
@@ -71,6 +80,10 @@ pub(crate) async fn apply(State(app): State<ApiState>, Path(stack): Path<String>
     Ok(Json(applied).into_response())
 }
 
+/// Starts a deploy that returns a stack to an earlier version.
+///
+/// - Request: [`RollbackBody`]
+/// - Response: [`StartedRollback`]
 pub(crate) async fn roll_back(State(app): State<ApiState>, Path(stack): Path<String>, body: JsonBody) -> Handled {
     let goal = goal::of_version(&app, &stack, typed::<RollbackBody>(body)?).await?;
     let (applied, plan) = carry_out(&app, &stack, goal, DeployOrder::default(), None).await?;

@@ -73,6 +73,13 @@ fn chosen(body: &BackupBody) -> Handled<Vec<StoredBackup>> {
     all.ok_or_else(|| ApiError::invalid("each of Backups needs Volume, Time, Origin and Size"))
 }
 
+/// Has a node work on the backups of a volume, on behalf of the managers. Scheduled backups need no key. `work` is `list`,
+/// `check`, `prune`, `choose` (report the backups that a restore would use), `to-volume` (restore a volume that no container
+/// uses), `to-directory`, `restore` (replace the files of services) or `make` (a manual backup with the settings of the
+/// scheduled ones).
+///
+/// - Request: [`BackupBody`]; `{}` for `make`
+/// - Response: [`BackupWork`] when the node has done the work. `restore` answers at once, and continues as a move
 pub(crate) async fn handle(
     State(app): State<ApiState>,
     Path((volume, work)): Path<(String, String)>,

@@ -18,23 +18,32 @@ use crate::query::QueryFields;
 
 #[derive(Deserialize)]
 pub(crate) struct ListQuery {
+    /// The filters `reference` and `node`, as JSON.
     filters: Option<String>,
 }
 
 const FILTERS: [&str; 2] = ["node", "reference"];
 
+/// Lists the images that no registry has, and those of services.
+///
+/// - Response: an array of [`ListedImage`]
 pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryFields<ListQuery>) -> Handled {
     let filters = Filters::parse(query.filters.as_deref(), &FILTERS)?;
     let images = app.cluster.images().await?;
     Ok(Json(images.into_iter().filter_map(|image| row(image, &filters)).collect::<Vec<_>>()).into_response())
 }
 
-/// Gets an image of the swarm from another node.
+/// Fetches an image that no registry has from another node.
+///
+/// - Response: [`StoredImage`]
 pub(crate) async fn fetch(State(app): State<ApiState>, Path(name): Path<String>) -> Handled {
     Ok(Json(StoredImage { id: app.images.fetch(&name).await? }).into_response())
 }
 
-/// Lets a name stand for an image for each of several platforms.
+/// Makes a name stand for several images, one for each platform.
+///
+/// - Request: [`PlatformsBody`]
+/// - Response: 204
 pub(crate) async fn set_platforms(State(app): State<ApiState>, Path(name): Path<String>, body: JsonBody) -> Handled {
     let read = |PlatformImage { architecture, id, node }| {
         let parse =

@@ -19,6 +19,9 @@ use crate::error::Handled;
 use crate::swarm::cluster::unexpected;
 use crate::swarm::{nodes, services};
 
+/// Lists the managers' records of volumes: which node has the files of each.
+///
+/// - Response: an array of [`SwarmVolume`]
 pub(crate) async fn list(State(app): State<ApiState>) -> Handled {
     let nodes = nodes::fetch(&app, ControlRequest::ListNodes).await?;
     let services = services::fetch(&app, ControlRequest::ListServices).await?;
@@ -65,7 +68,10 @@ pub(crate) async fn list(State(app): State<ApiState>) -> Handled {
     Ok(Json(records.into_iter().map(shown).collect::<Vec<_>>()).into_response())
 }
 
-/// Returns the nodes with files of a volume: its holder, or without a record all nodes that have reported files under this name.
+/// Returns the nodes with files of a volume. This is its holder, or without a record all nodes that have reported files under
+/// this name.
+///
+/// - Response: an array of node IDs
 pub(crate) async fn nodes_with_files(State(app): State<ApiState>, Path(name): Path<String>) -> Handled {
     let views = nodes::fetch(&app, ControlRequest::ListNodes).await?;
     let all = views.iter().map(|view| &view.node);

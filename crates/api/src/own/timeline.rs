@@ -52,6 +52,9 @@ async fn send_all(app: ApiState, first: (u64, Vec<Event>), selection: Selection,
     }
 }
 
+/// Streams the recorded events of the swarm, then new ones. This is `skep events --swarm`.
+///
+/// - Response: JSON lines as for `GET /events`
 pub(crate) async fn timeline(
     State(app): State<ApiState>,
     Extension(version): Extension<ApiVersion>,

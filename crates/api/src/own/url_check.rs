@@ -113,6 +113,10 @@ async fn other_entry(app: &ApiState, address: &Address, own: IpAddr) -> Option<I
     status.nodes.iter().min_by_key(|node| !node.error.is_empty())?.addr.map(IpAddr::from)
 }
 
+/// Requests an address of a service once, as a visitor would.
+///
+/// - Request: [`CheckBody`]
+/// - Response: [`CheckResult`]
 pub(crate) async fn check(State(app): State<ApiState>, body: JsonBody) -> Handled {
     let CheckBody { url } = typed(body)?;
     let address = Address::parse(&url).map_err(ApiError::invalid)?;

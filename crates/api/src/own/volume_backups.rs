@@ -22,17 +22,30 @@ pub(crate) fn target(body: &BackupBody) -> BackupTarget {
     }
 }
 
+/// Backs up a volume of this host. Disconnecting cancels the backup.
+///
+/// - Request: [`BackupBody`]
+/// - Response: progress as JSON lines, as for `POST /images/create`. The last line has the status `done`, with the sent bytes
+///   and the size, or an error
 pub(crate) async fn back_up(State(app): State<ApiState>, Path(name): Path<String>, body: JsonBody) -> Handled {
     let body: BackupBody = typed(body)?;
     Ok(progress(app.volume_data.back_up(&name, target(&body), &body.keep).await?))
 }
 
+/// Lists the backups in a target, which this host reads.
+///
+/// - Request: [`BackupBody`]
+/// - Response: an array of [`Backup`], oldest first
 pub(crate) async fn list(State(app): State<ApiState>, body: JsonBody) -> Handled {
     let body: BackupBody = typed(body)?;
     let found = app.volume_data.backups(&body.volume, target(&body)).await?;
     Ok(Json(found.iter().map(shown).collect::<Vec<_>>()).into_response())
 }
 
+/// Reads all data of the backups in a target, and reports any damage.
+///
+/// - Request: [`BackupBody`]
+/// - Response: an array of [`Backup`], oldest first
 pub(crate) async fn check(State(app): State<ApiState>, body: JsonBody) -> Handled {
     let body: BackupBody = typed(body)?;
     let found = app.volume_data.check_backups(&body.volume, target(&body)).await?;
@@ -80,11 +93,19 @@ fn order(body: JsonBody) -> Handled<RestoreOrder> {
     })
 }
 
+/// Deletes the backups that `Until` and `Origin` select, and data that no other backup needs.
+///
+/// - Request: [`BackupBody`]
+/// - Response: an array of [`Backup`] with the remaining ones
 pub(crate) async fn prune(State(app): State<ApiState>, body: JsonBody) -> Handled {
     let left = app.volume_data.prune_backups(order(body)?).await?;
     Ok(Json(left.iter().map(shown).collect::<Vec<_>>()).into_response())
 }
 
+/// Restores a backup into a volume or directory of this host.
+///
+/// - Request: [`BackupBody`]
+/// - Response: progress as JSON lines, as for `POST /images/create`
 pub(crate) async fn restore(State(app): State<ApiState>, body: JsonBody) -> Handled {
     Ok(progress(app.volume_data.restore(order(body)?).await?))
 }

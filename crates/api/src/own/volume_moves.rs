@@ -41,10 +41,17 @@ async fn call(app: &ApiState, request: MoveRequest) -> Handled {
     }
 }
 
+/// Returns the latest move or restore of a volume.
+///
+/// - Response: [`MoveStatus`]
 pub(crate) async fn get(State(app): State<ApiState>, Path(volume): Path<String>) -> Handled {
     call(&app, MoveRequest::Get { volume }).await
 }
 
+/// Starts to move a volume to another node, with its tasks.
+///
+/// - Request: [`MoveBody`]
+/// - Response: [`MoveStatus`]
 pub(crate) async fn begin(State(app): State<ApiState>, Path(volume): Path<String>, body: JsonBody) -> Handled {
     let MoveBody { node, from, replace, repin } = typed(body)?;
     let node = nodes::own(&app, node).await;
@@ -52,6 +59,9 @@ pub(crate) async fn begin(State(app): State<ApiState>, Path(volume): Path<String
     call(&app, MoveRequest::Begin { volume, node, from, replace, repin }).await
 }
 
+/// Cancels the move of a volume.
+///
+/// - Response: [`MoveStatus`]
 pub(crate) async fn cancel(State(app): State<ApiState>, Path(volume): Path<String>) -> Handled {
     call(&app, MoveRequest::Cancel { volume }).await
 }

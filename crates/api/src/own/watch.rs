@@ -62,7 +62,12 @@ impl WatchSnapshot {
 /// Compression level: higher levels take several times as long and save less than a tenth.
 const LEVEL: u32 = 6;
 
-/// Returns all objects.
+/// Returns a row for each object of the swarm, for the web page. Any manager answers from its own tables, even without a
+/// quorum.
+///
+/// - Response: `{Index, Time, Swarm, Services, Tasks, Nodes, Networks, Secrets, Configs}`. `Index` is the position in the
+///   managers' log, and `Swarm` the state of this host in the swarm. The rows have what the lists of the page show, without
+///   empty fields, and with times in seconds since 1970. With `Accept-Encoding: gzip`, the response is compressed
 pub(crate) async fn all(State(app): State<ApiState>, headers: HeaderMap) -> Handled {
     let accepted = headers.get(header::ACCEPT_ENCODING).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let compress = accepted.split(',').any(|coding| coding.split(';').next().is_some_and(|name| name.trim() == "gzip"));
@@ -81,10 +86,16 @@ pub(crate) async fn all(State(app): State<ApiState>, headers: HeaderMap) -> Hand
 
 #[derive(Deserialize)]
 pub(crate) struct WatchQuery {
+    /// `Index` of the rows that the client has. By default the current one.
     since: Option<u64>,
 }
 
-/// Streams the changes after an index.
+/// Streams the changes of the rows of `watch/all`. A host serves [`MAX_PAGES`] such streams.
+///
+/// - Request: a WebSocket handshake
+/// - Response: JSON lines in binary messages: `{Index, Time, Set, Gone, Managers}` with changed rows, removed IDs and the state
+///   of the managers, each only if it has changed; `{Load: {Tasks, Nodes}}` with `[cores, bytes]` by ID; `{}` as a heartbeat.
+///   After `{"Restart": true}`, the stream ends and the client must fetch `watch/all` again
 pub(crate) async fn follow(
     State(app): State<ApiState>,
     QueryFields(query): QueryFields<WatchQuery>,

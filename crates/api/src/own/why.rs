@@ -48,6 +48,10 @@ async fn occupants(app: &ApiState, own: &[TaskView]) -> Handled<Vec<TaskView>> {
     Ok(all)
 }
 
+/// Explains why a service or task does not run, as `skep why` does.
+///
+/// - Response: `{Lines, Errors: [{Time, Task, Node, State, Error, Count}]}`: the explanation as an array of strings, and
+///   earlier errors
 pub(crate) async fn why(State(app): State<ApiState>, Path(target): Path<String>) -> Handled {
     let (service, task) = find(&app, &target).await?;
     let own = match (&task, &service) {

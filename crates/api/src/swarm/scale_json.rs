@@ -74,7 +74,10 @@ fn trial(trial: &ScaleTrial) -> Trial {
     }
 }
 
-/// `GET /skep/v1/services/{id}/scale-trial`: replays the recorded load with other settings. Each parameter is the end of a label, such as `cpu`.
+/// Replays the recorded load of a service with other settings of autoscaling.
+///
+/// - Query: each parameter is the end of a label that begins with `skep.scale.`, such as `cpu=60%25`
+/// - Response: [`Trial`]
 pub(crate) async fn replay(
     State(app): State<ApiState>,
     Path(target): Path<String>,
@@ -87,7 +90,10 @@ pub(crate) async fn replay(
     }
 }
 
-/// `GET /skep/v1/services/{id}/scale-history`: the recorded load that autoscaling follows.
+/// Returns the recorded load that autoscaling follows.
+///
+/// - Response: `{Start, Step, Replicas, Targets: [{Metric, Target, Averages}]}`. The arrays `Replicas` and `Averages`, the
+///   average of the tasks, have a value every `Step` seconds from `Start`, in seconds since 1970
 pub(crate) async fn history(State(app): State<ApiState>, Path(target): Path<String>) -> Handled {
     let found = match app.cluster.call(ControlRequest::GetScaleHistory { target }).await? {
         ControlResponse::ScaleHistory(found) => found,

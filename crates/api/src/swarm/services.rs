@@ -403,7 +403,9 @@ pub(crate) async fn remove(State(app): State<ApiState>, Path(target): Path<Strin
     Ok(StatusCode::OK.into_response())
 }
 
-/// `POST /skep/v1/services/{id}/rebalance`: spreads the tasks over the nodes again.
+/// Spreads the tasks of a service over the nodes again.
+///
+/// - Response: empty. The service has the field `RebalancingSince` until its tasks are evenly spread
 pub(crate) async fn rebalance(State(app): State<ApiState>, Path(target): Path<String>) -> Handled {
     app.cluster.call(ControlRequest::RebalanceService { target }).await?;
     Ok(StatusCode::OK.into_response())

@@ -45,6 +45,7 @@ static CLIENTS: Semaphore = Semaphore::const_new(MAX_CLIENTS);
 
 #[derive(Deserialize)]
 pub(crate) struct EventsQuery {
+    /// Time of the first event: seconds since 1970, a date, or an age such as `24h`.
     since: Option<String>,
 }
 
@@ -187,6 +188,11 @@ async fn run(app: ApiState, client: ClientIdentity, since: Option<Time>, out: mp
     }
 }
 
+/// Streams the events of all nodes, including those of their containers. A manager serves [`MAX_CLIENTS`] clients, each with up
+/// to [`MAX_NODES`] nodes.
+///
+/// - Response: JSON lines as for `GET /events`, each with the name of its node in `Node`; `{Node, Missing}` with the reason if
+///   a node's events are not available
 pub(crate) async fn events(
     State(app): State<ApiState>,
     Extension(client): Extension<ClientIdentity>,
