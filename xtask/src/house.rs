@@ -1,10 +1,11 @@
 //! Checks the code's layout against ARCHITECTURE.md: dependencies between crates, inherited lints, and the form and
-//! prose of each file. Also checks the documentation: generated tables, links, and names of modules.
+//! prose of each file. Also checks the documentation: generated tables, links, names of modules, and the length of guides.
 
 mod builds;
 mod edges;
 mod forms;
 mod guards;
+mod guides;
 mod labels;
 mod levels;
 mod links;
@@ -18,6 +19,7 @@ mod wording;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+pub(crate) use self::links::anchor_of;
 use crate::workspace::{Workspace, read};
 use crate::{mutants, tables};
 
@@ -31,6 +33,7 @@ pub(crate) fn run() -> Result<ExitCode, String> {
     findings.extend(page::check(&workspace.root)?);
     findings.extend(tables::check(&workspace.root)?);
     findings.extend(links::check(&workspace.root)?);
+    findings.extend(guides::check(&workspace.root)?);
     findings.extend(levels::check(&workspace.root)?);
     let files = rust_files(&workspace.root)?;
     let literals = labels::literals(&workspace.root)?;

@@ -18,7 +18,7 @@ pub(crate) const USAGE: &str =
 ";
 
 /// The manual, as Git's exclusions. `.ci/run` has all of its tests, and writing down the time of a job must not void its result.
-const MANUAL: [&str; 2] = [":(exclude)docs", ":(exclude,glob)*.md"];
+const MANUAL: [&str; 3] = [":(exclude)docs", ":(exclude,glob)*.md", ":(exclude,glob)examples/**/*.md"];
 
 /// Runs or lists jobs. A failed job does not stop the others.
 pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
@@ -119,6 +119,11 @@ mod tests {
             tree(&workspace).unwrap() != before
         };
         assert_eq!(["README.md", "docs/internals/checks.md", "docs/page.png"].map(voids), [false; 3]);
+        assert_eq!(
+            ["SECURITY.md", "docs/reference/api.md", "examples/README.md", "examples/a/README.md"].map(voids),
+            [false; 4]
+        );
+        assert!(voids("examples/a/compose.yaml"));
         assert_eq!(["Cargo.toml", "crates/e2e/input.md", "crates/e2e/docs/host.sh"].map(voids), [true; 3]);
     }
 }

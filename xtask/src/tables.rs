@@ -1,4 +1,5 @@
-//! `cargo xtask tables`: writes the tables of options in the documentation. `cargo xtask house` reports outdated ones.
+//! `cargo xtask tables`: writes the tables of options and the routes of the API in the documentation. `cargo xtask house` reports
+//! outdated ones.
 //!
 //! The options come from the source files that define them. These files contain only data, so they are compiled into this program
 //! instead of the crates that they belong to. The last column of a table, *Notes*, is written by hand and kept.
@@ -7,8 +8,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::ExitCode;
 
-use crate::workspace::Workspace;
+use crate::workspace::{Workspace, read};
 
+mod api;
 #[path = "../../crates/cli/src/commands/container/flags.rs"]
 #[allow(dead_code, reason = "the program uses all of it")]
 mod container;
@@ -30,7 +32,7 @@ use flags::Flag;
 
 /// Part of the usage of `cargo xtask`.
 pub(crate) const USAGE: &str =
-    "  tables                 write the tables of options in the documentation, and keep their notes\n";
+    "  tables                 write the tables of options and routes in the documentation, and keep their notes\n";
 
 /// Max width of generated lines outside of tables.
 const WIDTH: usize = 130;
@@ -40,29 +42,31 @@ struct Part {
     page: &'static str,
     /// Name in the comments around the part.
     name: &'static str,
-    /// Returns the current text. The argument is the text of the page, whose notes are kept.
-    write: fn(&str) -> Result<String, String>,
+    /// Returns the current text. The arguments are the root of the workspace, and the old text, whose notes are kept.
+    write: fn(&Path, &str) -> Result<String, String>,
 }
 
-const PARTS: [Part; 6] = [
-    Part { page: "docs/reference.md", name: "container options", write: container_options },
-    Part { page: "docs/reference.md", name: "daemon options", write: daemon_options },
-    Part { page: "docs/install.md", name: "install options", write: install_options },
-    Part { page: "docs/install.md", name: "reloaded keys", write: reloaded_keys },
-    Part { page: "docs/from-docker.md", name: "other keys", write: other_keys },
-    Part { page: "docs/labels.md", name: "labels", write: label_rows },
+const PARTS: [Part; 7] = [
+    Part { page: "docs/reference/containers.md", name: "container options", write: |_, old| container_options(old) },
+    Part { page: "docs/reference/daemon.md", name: "daemon options", write: |_, old| Ok(daemon_options(old)) },
+    Part { page: "docs/reference/install.md", name: "install options", write: |_, old| Ok(install_options(old)) },
+    Part { page: "docs/reference/install.md", name: "reloaded keys", write: |_, _| Ok(reloaded_keys()) },
+    Part { page: "docs/reference/from-docker.md", name: "other keys", write: |_, _| Ok(other_keys()) },
+    Part { page: "docs/reference/labels.md", name: "labels", write: |_, _| Ok(label_rows()) },
+    Part { page: "docs/reference/api.md", name: "routes", write: |root, _| api::routes(root) },
 ];
 
 /// Writes all parts.
 ///
 /// # Errors
-/// If a page cannot be read or written, lacks the comments around a part, or names an option that does not exist.
+/// If a page cannot be read or written, lacks the comments around a part, or names an option that does not exist, or if a
+/// route lacks its description.
 pub(crate) fn run() -> Result<ExitCode, String> {
     let root = Workspace::read()?.root;
     for part in &PARTS {
         let path = root.join(part.page);
         let old = read(&path)?;
-        let new = part.renewed(&old)?;
+        let new = part.renewed(&root, &old)?;
         if new != old {
             std::fs::write(&path, new).map_err(|e| format!("write {}: {e}", path.display()))?;
             println!("{}: updated {}", part.page, part.name);
@@ -71,40 +75,35 @@ pub(crate) fn run() -> Result<ExitCode, String> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns a finding for each part that differs from the options.
+/// Returns a finding for each part that differs from the source.
 pub(crate) fn check(root: &Path) -> Result<Vec<String>, String> {
     let mut findings = Vec::new();
     for part in &PARTS {
-        let old = read(&root.join(part.page))?;
-        match part.renewed(&old) {
-            Ok(new) if new == old => {}
-            Ok(_) => findings.push(format!("{}: {} are outdated: run `cargo xtask tables`", part.page, part.name)),
+        match read(&root.join(part.page)).and_then(|old| Ok(part.renewed(root, &old)? == old)) {
+            Ok(true) => {}
+            Ok(false) => findings.push(format!("{}: {} are outdated: run `cargo xtask tables`", part.page, part.name)),
             Err(e) => findings.push(e),
         }
     }
     Ok(findings)
 }
 
-fn read(path: &Path) -> Result<String, String> {
-    std::fs::read_to_string(path).map_err(|e| format!("read {}: {e}", path.display()))
-}
-
 impl Part {
     /// Returns the page with the current text of this part.
-    fn renewed(&self, page: &str) -> Result<String, String> {
+    fn renewed(&self, root: &Path, page: &str) -> Result<String, String> {
         let begin = format!("<!-- {}: written by `cargo xtask tables` -->\n", self.name);
         let end = format!("<!-- end of {} -->", self.name);
         let split = page.split_once(&begin).and_then(|(before, rest)| Some((before, rest.split_once(&end)?)));
         let (before, (old, after)) = split.ok_or_else(|| format!("{}: {} or {end} is missing", self.page, begin.trim_end()))?;
-        let new = (self.write)(old).map_err(|e| format!("{}: {e}", self.page))?;
+        let new = (self.write)(root, old).map_err(|e| format!("{}: {e}", self.page))?;
         Ok(format!("{before}{begin}{new}{end}{after}"))
     }
 }
 
-fn label_rows(_: &str) -> Result<String, String> {
+fn label_rows() -> String {
     let rows =
         labels::LABELS.iter().map(|label| [format!("`{}`", label.name), label.default.to_owned(), label.help.to_owned()]);
-    Ok(table("", ["Label", "Default", "Effect"], rows))
+    table("", ["Label", "Default", "Effect"], rows)
 }
 
 /// Returns the cells of a row. Only the last one may contain the separator.
@@ -152,7 +151,7 @@ fn list(names: impl Iterator<Item = String>) -> String {
 }
 
 /// Flags and keys that take effect.
-fn daemon_options(old: &str) -> Result<String, String> {
+fn daemon_options(old: &str) -> String {
     // A key without a flag can be another spelling of a flag's key.
     let is_alias = |s: &ConfigOption| s.flag.is_empty() && SETTINGS.iter().any(|other| other.flag == s.key);
     let rows = SETTINGS.iter().filter(|s| s.effect == Effect::Works && !is_alias(s)).map(|s| {
@@ -162,11 +161,11 @@ fn daemon_options(old: &str) -> Result<String, String> {
         let key = if s.key == s.flag { "same".to_owned() } else { code(s.key) };
         [flag, key, code(s.default), s.help.to_owned(), String::new()]
     });
-    Ok(table(old, ["Flag", "Key", "Default", "Meaning", "Notes"], rows))
+    table(old, ["Flag", "Key", "Default", "Meaning", "Notes"], rows)
 }
 
 /// Keys of dockerd that have no effect, or keep the daemon from starting.
-fn other_keys(_: &str) -> Result<String, String> {
+fn other_keys() -> String {
     let mut keys: Vec<&ConfigOption> = SETTINGS.iter().filter(|s| !s.key.is_empty()).collect();
     keys.sort_by_key(|s| s.key);
     let rows = keys.into_iter().filter_map(|s| {
@@ -177,23 +176,23 @@ fn other_keys(_: &str) -> Result<String, String> {
         };
         Some([code(s.key), effect.to_owned(), why.to_owned()])
     });
-    Ok(table("", ["Key", "Skep", "Reason, or what to use instead"], rows))
+    table("", ["Key", "Skep", "Reason, or what to use instead"], rows)
 }
 
 /// Keys that `systemctl reload` applies.
-fn reloaded_keys(_: &str) -> Result<String, String> {
+fn reloaded_keys() -> String {
     let keys = SETTINGS.iter().filter(|s| s.effect == Effect::Works && !s.key.is_empty() && !daemon::is_fixed(s.id()));
     let mut keys: Vec<&str> = keys.map(|s| s.key).collect();
     keys.sort_unstable();
-    Ok(list(keys.into_iter().map(code)))
+    list(keys.into_iter().map(code))
 }
 
-fn install_options(old: &str) -> Result<String, String> {
+fn install_options(old: &str) -> String {
     let rows = flags::of(&[install::INSTALL]).into_iter().map(|flag: Flag| {
         let value = if flag.placeholder.is_empty() { "" } else { " VALUE" };
         [format!("`--{}{value}`", flag.name), flag.description.to_owned(), String::new()]
     });
-    Ok(table(old, ["Option", "Effect", "Notes"], rows))
+    table(old, ["Option", "Effect", "Notes"], rows)
 }
 
 /// Options of `run` and `create`: those without a row in the table, and the table itself, which is written by hand.
@@ -235,9 +234,9 @@ mod tests {
     #[test]
     fn pages_without_the_comments_are_reported() {
         let part = &PARTS[0];
-        assert!(part.renewed("# Page\n").is_err_and(|e| e.contains("is missing")));
+        assert!(part.renewed(Path::new(""), "# Page\n").is_err_and(|e| e.contains("is missing")));
         let page = format!("a\n<!-- {0}: written by `cargo xtask tables` -->\n<!-- end of {0} -->\nb\n", part.name);
-        let new = part.renewed(&page).expect("renewed");
+        let new = part.renewed(Path::new(""), &page).expect("renewed");
         assert!(new.starts_with("a\n<!--") && new.ends_with("-->\nb\n") && new.contains("`--cpus`"), "{new}");
     }
 }

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 
-/// Pages outside of `docs`.
-const TOP: [&str; 3] = ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md"];
+/// Pages at the top of the repository.
+const TOP: [&str; 4] = ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "SECURITY.md"];
+/// Directories with further pages.
+const DIRECTORIES: [&str; 2] = ["docs", "examples"];
 
 /// Returns findings about all pages.
 pub(super) fn check(root: &Path) -> Result<Vec<String>, String> {
@@ -12,7 +14,7 @@ pub(super) fn check(root: &Path) -> Result<Vec<String>, String> {
     for page in TOP {
         pages.insert(PathBuf::from(page), read(&root.join(page))?);
     }
-    let mut dirs = vec![PathBuf::from("docs")];
+    let mut dirs = Vec::from(DIRECTORIES.map(PathBuf::from));
     while let Some(dir) = dirs.pop() {
         let fail = |e: std::io::Error| format!("list {}: {e}", dir.display());
         for entry in std::fs::read_dir(root.join(&dir)).map_err(fail)? {
@@ -78,7 +80,7 @@ fn broken(root: &Path, pages: &BTreeMap<PathBuf, String>, page: &Path, link: &st
 }
 
 /// Returns the anchor that GitHub gives to a heading.
-fn anchor_of(heading: &str) -> String {
+pub(crate) fn anchor_of(heading: &str) -> String {
     let kept = heading.to_lowercase().chars().filter(|c| c.is_alphanumeric() || " -_".contains(*c)).collect::<String>();
     kept.replace(' ', "-")
 }
