@@ -43,6 +43,11 @@ impl ApiError {
     pub(crate) fn unbuilt(what: impl std::fmt::Display) -> Self {
         Self::new(Code::Unimplemented, format!("{what} is not built yet in Skep"))
     }
+
+    /// Like [`Self::unbuilt`], with an alternative.
+    pub(crate) fn unbuilt_with(what: &str, instead: &str) -> Self {
+        Self::new(Code::Unimplemented, format!("{what} is not built yet in Skep: {instead}"))
+    }
 }
 
 /// Maps an error code to an HTTP status.

@@ -156,12 +156,12 @@ pub(crate) fn verify(storage: &dyn Storage, name: &str, key: &ObjectKey) -> io::
     let bytes = storage.read(name, Part::All)?;
     let (found, mut rest) = (decode(&bytes, name, key)?, bytes.as_slice());
     if found.size != bytes.len() as u64 {
-        return Err(damaged(name, "it has another size"));
+        return Err(damaged(name, "its size does not match the recorded one"));
     }
     for (number, (segment, hashes)) in (0..).zip(&found.segments) {
         let blocks = Blocks::open(key, number, rest.split_off(..segment.length as usize).unwrap_or_default(), name)?;
         if hashes.iter().any(|hash| blocks.get(hash).is_none()) {
-            return Err(damaged(name, "a block has another content"));
+            return Err(damaged(name, "a block does not match its digest"));
         }
     }
     Ok(found.size)

@@ -84,7 +84,7 @@ fn file_list(index: &mut BlockIndex, backup: &Backup) -> io::Result<(FileList, L
         }
     }
     if losses.is_empty() && hex::encode(list.digest()) != backup.digest {
-        return Err(malformed("its list of files has another digest"));
+        return Err(malformed("the file list does not match its digest"));
     }
     Ok((list, losses))
 }

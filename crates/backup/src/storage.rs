@@ -78,7 +78,7 @@ pub struct DirectoryStorage {
     root: Directory,
 }
 
-/// Returns the kind of an error. Below a file, nothing exists.
+/// Returns the kind of an error. A path that leads through a regular file counts as missing.
 fn kind(error: &io::Error) -> io::ErrorKind {
     if error.kind() == io::ErrorKind::NotADirectory { io::ErrorKind::NotFound } else { error.kind() }
 }

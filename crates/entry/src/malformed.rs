@@ -17,7 +17,7 @@ fn bad(text: impl Into<String>) -> Refusal {
 /// Rejects a malformed request. Otherwise, its path is normalized afterwards.
 pub(crate) fn check<B>(request: &mut Request<B>) -> Result<(), Refusal> {
     if request.method() == Method::CONNECT {
-        return Err((StatusCode::METHOD_NOT_ALLOWED, "This server is no proxy for other servers.".to_owned()));
+        return Err((StatusCode::METHOD_NOT_ALLOWED, "This server is not a proxy for other servers.".to_owned()));
     }
     // hyper has checked that the last coding is `chunked`, and removes only that one.
     if items(request.headers(), TRANSFER_ENCODING).count() > 1 {

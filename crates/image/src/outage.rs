@@ -35,14 +35,14 @@ fn verify(digest: &str, documents: &ImageDocuments) -> Result<(ImageManifest, Im
             Document::Manifest(_) => false,
         };
         if digest_of(&index.0) != digest || !is_listed {
-            return Err(wrong("its manifest has another digest"));
+            return Err(wrong("its manifest does not match its digest"));
         }
     }
     let Document::Manifest(manifest) = serde_json::from_slice(&manifest.0).map_err(|e| wrong(e.to_string()))? else {
         return Err(wrong("it has an index instead of a manifest"));
     };
     if digest_of(&config.0) != manifest.config.digest {
-        return Err(wrong("its configuration has another digest"));
+        return Err(wrong("its configuration does not match its digest"));
     }
     let config: ImageConfig = serde_json::from_slice(&config.0).map_err(|e| wrong(e.to_string()))?;
     if config.rootfs.diff_ids.len() != manifest.layers.len() || manifest.layers.len() > MAX_LAYERS {

@@ -177,7 +177,7 @@ impl OutsideCache {
             }
         };
         if layer.diff_id != *diff_id {
-            return Err(ImageError::invalid("cache", format!("the layer {diff_id} has another content")));
+            return Err(ImageError::invalid("cache", format!("the layer {diff_id} does not match its digest")));
         }
         Ok(ImageLayer { created: *created, ..layer })
     }

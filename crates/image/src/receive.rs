@@ -76,7 +76,7 @@ pub(crate) fn verify(id: &str, mut documents: ImageDocuments) -> std::result::Re
         return Err(wrong(format!("its manifest or configuration has more than {MAX_DOCUMENT} bytes")));
     }
     if digest_of(&documents.config.0) != id {
-        return Err(wrong("its configuration has another digest".to_owned()));
+        return Err(wrong("its configuration does not match its digest".to_owned()));
     }
     let config: ImageConfig = serde_json::from_slice(&documents.config.0).map_err(|e| wrong(e.to_string()))?;
     let manifest = match serde_json::from_slice(&documents.manifest.0).map_err(|e| wrong(e.to_string()))? {

@@ -57,7 +57,9 @@ fn check_path(name: &HostPath) -> Result<(), String> {
     let (host, path) = (&name.host, &name.path);
     if let Some((start, _)) = path.split_once('*') {
         let start = start.trim_end_matches('/');
-        return Err(format!("{name} has a * in its path, which is no pattern: use {host}{start}, which includes longer paths"));
+        return Err(format!(
+            "{name} has a * in its path, but paths have no wildcards: use {host}{start}, which includes longer paths"
+        ));
     }
     if path != "/" && path.split('/').skip(1).any(|segment| matches!(segment, "" | "." | "..")) {
         return Err(format!("{name} gets no requests, because their paths are normalized: leave out //, /./ and /../"));
@@ -300,7 +302,7 @@ mod tests {
         for (name, expected) in [
             (
                 "a.test/api/*",
-                "a.test/api/* has a * in its path, which is no pattern: use a.test/api, which includes longer paths",
+                "a.test/api/* has a * in its path, but paths have no wildcards: use a.test/api, which includes longer paths",
             ),
             ("a.test/*", "use a.test, which"),
             ("a.test//admin", "their paths are normalized"),

@@ -111,12 +111,12 @@ pub fn identity(der: &[u8]) -> Result<Identity, PkiError> {
     let role = match ou {
         OU_MANAGER => Role::Manager,
         OU_WORKER => Role::Worker,
-        _ => return Err(bad("OU is no role of a node")),
+        _ => return Err(bad("OU is not a valid node role")),
     };
     Ok(Identity {
-        node: cn.parse().map_err(|_| bad("CN is no node id"))?,
+        node: cn.parse().map_err(|_| bad("CN is not a valid node ID"))?,
         role,
-        cluster: o.parse().map_err(|_| bad("O is no cluster id"))?,
+        cluster: o.parse().map_err(|_| bad("O is not a valid cluster ID"))?,
     })
 }
 

@@ -94,7 +94,7 @@ pub(crate) async fn build(app: &ApiState, mut order: BuildOrder, options: Progre
             order.files_in_session = !options.session.is_empty();
         }
         UPLOAD_REQUEST => {
-            return Err(ApiError::unbuilt("a build context from standard input without buildx (set DOCKER_BUILDKIT=0)"));
+            return Err(ApiError::unbuilt_with("a build context from standard input without buildx", "set DOCKER_BUILDKIT=0"));
         }
         _ => {}
     }

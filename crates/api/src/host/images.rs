@@ -136,7 +136,7 @@ pub(crate) async fn get(
     Query(query): Query<Vec<(String, String)>>,
 ) -> Handled {
     if path == "search" {
-        return Err(ApiError::unbuilt("searching for images (use https://hub.docker.com instead)"));
+        return Err(ApiError::unbuilt_with("image search", "use the website of the registry, such as https://hub.docker.com"));
     }
     let (name, action) = path.rsplit_once('/').ok_or_else(|| ApiError::new(Code::NotFound, "page not found"))?;
     match action {

@@ -164,7 +164,7 @@ impl FileList {
     /// Writes the list with all hashes.
     ///
     /// # Errors
-    /// Those of the stream.
+    /// Fails if the stream does.
     pub fn write(&self, out: &mut impl Write) -> io::Result<()> {
         out.put(Frame::Begin { base: NOTHING, block: self.block })?;
         for (path, entry) in &self.entries {
@@ -223,7 +223,7 @@ impl Frame {
     /// Writes the frame to a stream.
     ///
     /// # Errors
-    /// Those of the stream.
+    /// Fails if the stream does.
     pub fn write(&self, out: &mut impl Write) -> io::Result<()> {
         let mut text = Vec::new();
         match self {
@@ -261,7 +261,7 @@ impl Frame {
     /// Reads the next frame from a stream. Files have no hashes.
     ///
     /// # Errors
-    /// Those of the stream, and `InvalidData` for a malformed frame.
+    /// Fails if the stream does, and with `InvalidData` for a malformed frame.
     pub fn read(input: &mut impl Read) -> io::Result<Self> {
         let mut kind = [0];
         input.read_exact(&mut kind)?;

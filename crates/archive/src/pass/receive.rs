@@ -130,7 +130,7 @@ impl TreeReceiver {
     pub fn apply_again(&mut self, input: &mut impl Read) -> io::Result<Digest> {
         match Frame::read(input)? {
             Frame::Begin { block, .. } if block == self.list.block => self.write(input, u64::MAX),
-            _ => Err(invalid("it has another beginning")),
+            _ => Err(invalid("its first frame is missing or has a different block size")),
         }
     }
 
@@ -330,7 +330,7 @@ impl ReceivedPass<'_> {
         if self.list.entries.len() > MAX_FILES { Err(invalid("it has too many files")) } else { Ok(()) }
     }
 
-    /// Writes a block of the open file. No bytes stand for a block of zeros.
+    /// Writes a block of the open file. An empty slice means a block of zeros.
     fn data(&mut self, index: u64, bytes: &[u8]) -> io::Result<()> {
         let block = self.list.block;
         let Some(OpenFile { path, file, entry }) = &mut self.open else { return Err(invalid("data without a file")) };

@@ -464,7 +464,7 @@ mod tests {
 
     #[test]
     fn host_names_are_listed_with_what_their_certificates_wait_for() {
-        let dns = "DNS gives 203.0.113.9, which is no node of this swarm. Point it to 198.51.100.1";
+        let dns = "DNS gives 203.0.113.9, which is not a node of this swarm. Point it to 198.51.100.1";
         let status = json!({
             "CA": "https://ca/dir", "Error": "", "Hosts": [
                 host("a.example.com", Some("1970-03-11T00:00:00Z"), Some("1970-02-10T00:00:00Z"), ""),

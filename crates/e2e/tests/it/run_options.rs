@@ -122,7 +122,7 @@ fn limits(host: &Host) {
     assert!(host.refused("run --cpuset-cpus 4000 busybox true").contains("Requested CPUs are not available"));
     assert!(
         host.refused("run --device-read-bps /dev/null:1mb busybox true")
-            .contains("/dev/null has a limit: it is no block device")
+            .contains("/dev/null has a limit: it is not a block device")
     );
 }
 

@@ -81,7 +81,7 @@ pub(super) fn disks(host: &HostConfig) -> Result<Disks> {
         let fail = |why: &dyn std::fmt::Display| invalid(format!("the disk {} has a limit: {why}", limit.path));
         let meta = fs::metadata(&limit.path).map_err(|e| fail(&e))?;
         if !meta.file_type().is_block_device() {
-            return Err(fail(&"it is no block device"));
+            return Err(fail(&"it is not a block device"));
         }
         Ok((limit.path.clone(), numbers(meta.rdev())))
     };

@@ -156,14 +156,14 @@ fn restrict(config: &ShimConfig, resources: &CgroupResources) -> Result<(), Shim
 /// Restricts a container to its devices on cgroup v2, where the runtime library does not do so.
 fn filter_devices(path: &str, rules: &[DeviceRule]) -> Result<(), ShimError> {
     let rules = device_filter::rules(rules).map_err(|rule| ShimError(format!("invalid device rule {}", json!(rule))))?;
-    let group = cgroup::dir(path, "").ok_or_else(|| ShimError(format!("{path:?} is no control group")))?;
+    let group = cgroup::dir(path, "").ok_or_else(|| ShimError(format!("{path:?} is not a control group")))?;
     bpf::attach(&device_filter::assemble(&rules), &group).map_err(|e| ShimError::new("filter the container's devices", e))
 }
 
 pub(crate) fn load_filter(path: Option<&Path>) -> Result<Option<Vec<seccomp::Insn>>, ShimError> {
     let Some(path) = path else { return Ok(None) };
     let bytes = fs::read(path).map_err(|e| ShimError::new(&format!("read {}", path.display()), e))?;
-    seccomp::from_bytes(&bytes).map(Some).ok_or_else(|| ShimError(format!("{} is no seccomp program", path.display())))
+    seccomp::from_bytes(&bytes).map(Some).ok_or_else(|| ShimError(format!("{} is not a seccomp program", path.display())))
 }
 
 /// Sets user, groups and HOME of an OCI process.

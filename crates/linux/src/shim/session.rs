@@ -97,7 +97,7 @@ pub(crate) struct ProcessSession {
 
 impl ProcessSession {
     pub(crate) fn new(exec: Option<String>, pid: i32, streams: Streams) -> Result<Self, ShimError> {
-        let id = Pid::from_raw(pid).ok_or_else(|| ShimError(format!("{pid} is no process id")))?;
+        let id = Pid::from_raw(pid).ok_or_else(|| ShimError(format!("{pid} is not a process ID")))?;
         let pidfd = pidfd_open(id, PidfdFlags::empty()).map_err(|e| ShimError::new(&format!("watch process {pid}"), e))?;
         Ok(Self {
             exec,

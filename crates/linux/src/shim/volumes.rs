@@ -186,12 +186,11 @@ fn explain(f: &Filesystem, bind: bool, e: Errno) -> String {
         Errno::NODEV => format!("there is no filesystem {kind} in this kernel"),
         Errno::NOENT if bind => format!("{device} does not exist on this host"),
         Errno::NOENT => format!("there is no {device}, or the server does not know it"),
-        Errno::NOTBLK => format!("{device} is no block device: a file needs a loop device first"),
-        Errno::NOTDIR => format!("{device} is no directory"),
+        Errno::NOTBLK => format!("{device} is not a block device: a file needs a loop device first"),
+        Errno::NOTDIR => format!("{device} is not a directory"),
         Errno::BUSY => format!("{device} is in use otherwise"),
         Errno::INVAL => {
-            "the kernel does not take these options, or there is no such filesystem on it: its log (dmesg) may say more"
-                .to_owned()
+            "the kernel rejects these options, or the device has no such filesystem: see the kernel log (dmesg)".to_owned()
         }
         Errno::ACCESS | Errno::PERM => "the server or the kernel does not allow it".to_owned(),
         Errno::CONNREFUSED | Errno::TIMEDOUT | Errno::HOSTUNREACH | Errno::NETUNREACH | Errno::HOSTDOWN => {

@@ -116,7 +116,7 @@ pub(super) fn advice(store: &Store, name: &str, found: &Misdirected) -> String {
         }
         None => {
             let given: Vec<String> = given.iter().take(MAX_NAMED).map(IpAddr::to_string).collect();
-            format!("DNS gives {}, which is no node of this swarm. Point it to {}", given.join(", "), alternatives(&own))
+            format!("DNS gives {}, which is not a node of this swarm. Point it to {}", given.join(", "), alternatives(&own))
         }
     }
 }

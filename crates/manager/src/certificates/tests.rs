@@ -40,7 +40,7 @@ fn advice_says_what_is_wrong_with_dns_or_the_firewall() {
         advice(&store(), "app.test", &Misdirected { addresses, reason: "connection refused".into() })
     };
     assert_eq!(found(&[]), "DNS has no address for app.test. Point it to 198.51.100.1 or 198.51.100.2");
-    let elsewhere = "DNS gives 203.0.113.9, which is no node of this swarm. Point it to 198.51.100.1 or 198.51.100.2";
+    let elsewhere = "DNS gives 203.0.113.9, which is not a node of this swarm. Point it to 198.51.100.1 or 198.51.100.2";
     assert_eq!(found(&["203.0.113.9"]), elsewhere);
     let closed = "http://app.test does not answer from outside (connection refused): open TCP port 80 of node2";
     assert_eq!(found(&["203.0.113.9", "198.51.100.2"]), closed);

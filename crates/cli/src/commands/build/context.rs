@@ -235,7 +235,9 @@ impl Inputs {
                         return Err(Failure::new(format!("--build-context {name}={path} {why}")));
                     }
                     if !Path::new(path).is_dir() {
-                        return Err(Failure::new(format!("ERROR: failed to get build context {name}: {path} is no directory")));
+                        return Err(Failure::new(format!(
+                            "ERROR: failed to get build context {name}: {path} is not a directory"
+                        )));
                     }
                     let text = ignore_file(Path::new(path), None).map_err(Failure::new)?;
                     let from = files(Path::new(path), path, patterns(text.as_deref())?);

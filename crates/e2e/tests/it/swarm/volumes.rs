@@ -111,7 +111,7 @@ fn volume_options_mount_host_directories_and_devices() {
             "-o type=nfs -o o=addr=nas..invalid -o device=:/e",
             "error resolving passed in network volume address".to_owned(),
         ),
-        ("nodev", &format!("-o type=ext4 -o device={}", disk.display()), "is no block device".to_owned()),
+        ("nodev", &format!("-o type=ext4 -o device={}", disk.display()), "is not a block device".to_owned()),
     ] {
         let _ = d(&format!("volume create {options} {name}")).ok();
         let ran = d(&format!("run --rm -v {name}:/x busybox true"));
