@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use skep_types::spec::{Labels, ServiceSpec};
+use skep_types::stack::SHARED_PATHS_LABEL;
 use skep_types::{Time, userns};
 
 use crate::table::LABELS;
@@ -10,6 +11,8 @@ use crate::{backup, hosts, spelling, standby, value};
 
 /// Prefix of all options.
 const PREFIX: &str = "skep.";
+/// Precedes [`PREFIX`] in the labels that Skep sets itself, and in [`SHARED_PATHS_LABEL`].
+const DOMAIN: &str = "com.";
 /// Service option: the restart delay doubles with each consecutive crash, up to this duration.
 pub const BACKOFF: &str = "skep.restart.backoff";
 /// Service option: an update fails if its new tasks are not running within this time.
@@ -205,6 +208,7 @@ pub fn check_service(labels: &Labels) -> Result<(), String> {
 pub(crate) fn check_values(labels: &Labels) -> Result<(), String> {
     let known: Vec<&str> = LABELS.iter().map(|label| label.name).filter(|name| *name != DRAIN).collect();
     check(labels, "service", &known, |key, v| match key {
+        SHARED_PATHS_LABEL => Ok(()),
         PREFER => matches!(v, "local" | "any").then_some(()).ok_or("local or any"),
         EXPIRES => expires(labels).map(drop).ok_or("a time such as 2026-12-23T21:00:00Z"),
         VOLUME_WAIT if v == "forever" || skep_units::duration::parse_positive(v).is_ok() => Ok(()),
@@ -237,30 +241,32 @@ fn check(
     fits: impl Fn(&str, &str) -> Result<(), &'static str>,
 ) -> Result<(), String> {
     for (key, value) in labels {
-        if !key.starts_with(PREFIX) {
-            match meant_option(key, known) {
-                Some(meant) => return Err(format!("unknown {of} label {key:?}: did you mean {meant}?")),
-                None => continue,
-            }
+        if known.contains(&key.as_str()) {
+            fits(key, &spelling::of(key, value))
+                .map_err(|expected| format!("label {key}={value}: the value must be {expected}"))?;
+        } else if key.starts_with(PREFIX) {
+            return Err(match meant_option(key, known) {
+                Some(meant) => format!("unknown {of} label {key}: did you mean {meant}?"),
+                None => format!("unknown {of} label {key}: supported {}", supported(key, known)),
+            });
+        } else if let Some(meant) = meant_option(key, known) {
+            return Err(format!("unknown {of} label {key:?}: did you mean {meant}?"));
         }
-        if !known.contains(&key.as_str()) {
-            if let Some(similar) = skep_units::closest(key, known.iter().copied()) {
-                return Err(format!("unknown {of} label {key}: did you mean {similar}?"));
-            }
-            return Err(format!("unknown {of} label {key}: supported {}", supported(key, known)));
-        }
-        fits(key, &spelling::of(key, value))
-            .map_err(|expected| format!("label {key}={value}: the value must be {expected}"))?;
     }
     Ok(())
 }
 
-/// Returns the option that a label with a misspelled prefix stands for. Names such as `skep_version` are free for other uses, so with
+/// Returns the option that a misspelled label stands for. Names such as `skep_version` are free for other uses, so with
 /// another separator than the dot, only an otherwise exact name counts.
 fn meant_option<'a>(key: &str, known: &[&'a str]) -> Option<&'a str> {
     let key = key.trim().to_ascii_lowercase();
+    let closest = |key: &str| skep_units::closest(key, known.iter().copied());
     if key.starts_with(PREFIX) {
-        return skep_units::closest(&key, known.iter().copied());
+        return closest(&key).or_else(|| closest(&format!("{DOMAIN}{key}")));
+    }
+    if let Some(short) = key.strip_prefix(DOMAIN).filter(|short| short.starts_with(PREFIX)) {
+        // Skep's own labels must not be taken for typos of options.
+        return closest(&key).or_else(|| known.iter().copied().find(|known| *known == short));
     }
     let with_dots = |key: &str| key.replace(['_', '-', '/', ':'], ".");
     let key = Some(with_dots(&key)).filter(|key| key.starts_with(PREFIX))?;
@@ -273,8 +279,9 @@ fn meant_option<'a>(key: &str, known: &[&'a str]) -> Option<&'a str> {
 pub fn without_kept(labels: &Labels, old: &Labels) -> Labels {
     let is_checked = |(key, value): &(&String, &String)| {
         // Other labels can give an option its meaning, as those of Traefik do.
-        let may_be_misspelled =
-            !key.starts_with(PREFIX) && key.trim().to_ascii_lowercase().starts_with(PREFIX.trim_end_matches('.'));
+        let lower = key.trim().to_ascii_lowercase();
+        let short = lower.strip_prefix(DOMAIN).unwrap_or(&lower);
+        let may_be_misspelled = !key.starts_with(PREFIX) && short.starts_with(PREFIX.trim_end_matches('.'));
         !may_be_misspelled || old.get(*key) != Some(value)
     };
     labels.iter().filter(is_checked).map(|(key, value)| (key.clone(), value.clone())).collect()
@@ -291,6 +298,7 @@ pub fn misspelled(key: &str) -> Option<String> {
 
 /// Lists the known labels of the same group as an unknown one, such as `skep.scale`, or all if there is no such group.
 fn supported(key: &str, known: &[&str]) -> String {
+    let known: Vec<&str> = known.iter().copied().filter(|known| known.starts_with(PREFIX)).collect();
     let group = |key: &str| key.split('.').nth(1).map(str::to_owned);
     let related: Vec<&str> = known.iter().copied().filter(|known| group(known) == group(key)).collect();
     match related.as_slice() {
@@ -381,6 +389,25 @@ mod tests {
             assert_eq!(refused, expected);
         }
         assert!(returns_after_drain(&one(DRAIN, "return")) && check_node(&one(DRAIN, "return")).is_ok());
+    }
+
+    #[test]
+    fn labels_with_and_without_the_domain_name_each_other() {
+        for (key, meant) in [
+            ("com.skep.shared-path", SHARED_PATHS_LABEL),
+            ("com.skep.shared_paths", SHARED_PATHS_LABEL),
+            ("skep.shared-paths", SHARED_PATHS_LABEL),
+            ("skep.shared-path", SHARED_PATHS_LABEL),
+            ("com.skep.host", hosts::HOST),
+        ] {
+            let refused = check_service(&one(key, "/x")).expect_err(key);
+            assert!(refused.ends_with(&format!(": did you mean {meant}?")), "{refused}");
+        }
+        let stored = one("com.skep.shared-path", "/x");
+        assert_eq!(without_kept(&stored, &stored), Labels::new());
+        for key in [SHARED_PATHS_LABEL, "com.skep.stopped", "com.skep.braces", "com.skep.protect", "com.skep.swarm-host"] {
+            assert_eq!(check_service(&one(key, "/x")), Ok(()), "{key}");
+        }
     }
 
     #[test]

@@ -21,7 +21,7 @@ pub enum Form {
     Text,
 }
 
-/// A label that begins with `skep.`.
+/// A label that users set.
 #[derive(Debug, Clone, Copy)]
 pub struct Label {
     /// The key.
@@ -41,6 +41,7 @@ const fn label(name: &'static str, form: Form, default: &'static str, help: &'st
 /// The labels, in the order in which errors list them.
 #[rustfmt::skip]
 pub const LABELS: &[Label] = &[
+    label("com.skep.shared-paths", Form::Text, "", "directories that all nodes share, separated by commas. `skep up` does not tie the service to a node for them"),
     label("skep.backup", Form::Times, "", "[times](jobs.md#times) at which the volumes are [backed up](backups.md#scheduled-backups), or `off`"),
     label("skep.backup.dump", Form::Text, "", "command whose output is stored instead of the files"),
     label("skep.backup.keep", Form::Retention, "all; in the target of the swarm, `7d 4w 12m`", "backups to keep, such as `7d 4w 12m`"),
@@ -61,7 +62,7 @@ pub const LABELS: &[Label] = &[
     label("skep.host.port", Form::Word, "the only published port", "port in the containers"),
     label("skep.host.protocol", Form::Word, "`http`", "protocol of the containers: `http` or `h2c`"),
     label("skep.host.redirect", Form::HostNames, "", "the host name to which the others redirect"),
-    label("skep.expires", Form::Text, "", "time after which the managers remove the service, network, secret or config, at most 30 days ahead. [Previews](up.md#previews) have this label"),
+    label("skep.expires", Form::Text, "", "time after which the managers remove the service, network, secret or config, at most 30 days ahead. [Previews](previews.md) have this label"),
     label("skep.host.sticky", Form::TrueOrFalse, "`false`", "a cookie leads each client to the same task"),
     label("skep.host.strip", Form::TrueOrFalse, "`false`", "the containers get the path without the start that belongs to the host name"),
     label("skep.host.timeout", Form::Duration, "`60s`; none with `h2c`", "time until the response begins; `0` removes the limit"),
@@ -90,7 +91,7 @@ pub const LABELS: &[Label] = &[
     label("skep.stop.last", Form::Word, "", "with `busy`, exit code 2 of the health command means [busy](scaling.md#busy-tasks), and scaling in stops other tasks first"),
     label("skep.update.deadline", Form::Duration, "", "an update whose new tasks do not run within this time fails, whatever its failure ratio"),
     label("skep.userns", Form::Word, "that of the node", "with `auto` or `auto:size=N`, each task has a [user namespace](confinement.md#user-namespaces); with `host`, none"),
-    label("skep.volume.before", Form::Text, "", "command that runs in the container before its volumes [move](volumes.md#move-a-volume)"),
+    label("skep.volume.before", Form::Text, "", "command that runs in the container before its volumes [move](volume-moves.md)"),
     label("skep.volume.copies", Form::Word, "`1`", "with `2`, a second node keeps a [standby](standby.md) of the volumes"),
     label("skep.volume.freeze", Form::Duration, "`500ms`; up to `4s` if copies need it", "max time for which the container is frozen for a copy"),
     label("skep.volume.interval", Form::Duration, "`1m`", "age that the copy on the standby should not exceed"),
