@@ -6,6 +6,17 @@ use skep_options::{SCALE_CPU, SCALE_MEMORY, misspelled};
 
 /// Returns a line for each such label.
 pub(crate) fn lines(service: &Value) -> Vec<String> {
+    let invalid = invalid(service).map(|error| format!("{error}. Until it is corrected, it has no effect"));
+    invalid.chain(suspicious(service)).map(|error| format!("  Check its labels: {error}")).collect()
+}
+
+/// Returns the errors of the labels that the manager cannot read.
+pub(crate) fn invalid(service: &Value) -> impl Iterator<Item = &str> {
+    service["InvalidLabels"].as_array().into_iter().flatten().filter_map(Value::as_str)
+}
+
+/// Returns the errors of the labels that a service may keep, but not get: misspelled names and implausible targets.
+pub(crate) fn suspicious(service: &Value) -> Vec<String> {
     let resources = &service["Spec"]["TaskTemplate"]["Resources"];
     let target = |label: &str, value: &Value, field: &str| {
         let amount = |kind: &str| resources[kind][field].as_u64().unwrap_or(0);
@@ -16,10 +27,7 @@ pub(crate) fn lines(service: &Value) -> Vec<String> {
         SCALE_MEMORY => target(key, value, "MemoryBytes"),
         _ => misspelled(key),
     };
-    let labels = service["Spec"]["Labels"].as_object().into_iter().flatten();
-    let invalid = service["InvalidLabels"].as_array().into_iter().flatten().filter_map(Value::as_str);
-    let invalid = invalid.map(|error| format!("{error}. Until it is corrected, it has no effect"));
-    invalid.chain(labels.filter_map(error)).map(|error| format!("  Check its labels: {error}")).collect()
+    service["Spec"]["Labels"].as_object().into_iter().flatten().filter_map(error).collect()
 }
 
 #[cfg(test)]

@@ -17,6 +17,7 @@ mod scale;
 mod schedule;
 pub mod stack;
 mod standby;
+pub mod upgrade;
 mod volume_warnings;
 mod volumes;
 

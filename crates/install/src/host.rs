@@ -2,6 +2,7 @@
 
 mod add;
 mod cloud_init;
+mod dry_run;
 mod health;
 mod list;
 mod member;
@@ -52,7 +53,9 @@ const RM: &str = "
     --keep-data bool Keep images, volumes and other data on the hosts
     --lost bool Remove hosts that are gone for good, without connecting to them";
 
-const UPGRADE: &str = "--reboot bool Also restart the machines, each after its tasks have moved to other nodes";
+const UPGRADE: &str = "
+    --dry-run bool Show the hosts, and the services that this version would treat differently
+    --reboot bool Also restart the machines, each after its tasks have moved to other nodes";
 
 /// Interval between two queries while waiting.
 const POLL: Duration = Duration::from_millis(100);
@@ -107,7 +110,7 @@ pub(super) const GROUP: Command = Command::group(
             &[UPGRADE, VOLUMES, PACKAGE],
             |a, m| Box::pin(upgrade::upgrade(a, m)),
         )
-        .with_examples(&["host upgrade", "host upgrade --reboot node2 node3"]),
+        .with_examples(&["host upgrade --dry-run", "host upgrade", "host upgrade --reboot node2 node3"]),
     ],
 );
 

@@ -43,7 +43,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("http", &["tls", "types"]),
     ("logdriver", &["host-api", "http", "types", "units"]),
     ("migrate", &["archive", "cli"]),
-    ("install", &["own-api", "archive", "cli", "types", "units"]),
+    ("install", &["own-api", "archive", "cli", "explain", "types", "units"]),
     ("own-api", &["types"]),
     ("ui", &["types", "units"]),
     ("rust-criu", &[]),

@@ -143,6 +143,8 @@ fn hosts_are_upgraded_one_after_the_other(w: &mut Testbed) {
         &["The upgrade stopped at node3", "the previous version runs there again"],
     );
     ok(w, "node3", "umount $(command -v systemctl); skep ping");
+    let plan = ok(w, "node1", "/run/new host upgrade --dry-run");
+    assert_eq!(plan.matches(": would be upgraded").count(), 4, "{plan}");
     let upgraded = ok(w, "node1", "/run/new host upgrade");
     assert_eq!(upgraded.matches(": upgraded (").count(), 4, "{upgraded}");
     for host in ["node1", "node3"] {

@@ -3,6 +3,7 @@
 
 mod data;
 mod databases;
+mod dry_run;
 mod format15;
 mod long;
 mod mixed;

@@ -11,6 +11,7 @@ use skep_cli::grammar::Matches;
 use skep_cli::output::{print, warn};
 use skep_types::migrations::{is_outdated_version, outdated_notice};
 
+use super::dry_run::dry_run;
 use super::member::{self, Members};
 use super::program::ServerBinary;
 use super::reboot::reboot;
@@ -44,7 +45,7 @@ const RESTORE: &str = "cd /usr/local/bin
 ";
 
 /// Returns the nodes to upgrade in order: workers, then managers, the leader last, so that the leader changes only once.
-fn order(nodes: &[Value]) -> Vec<&Value> {
+pub(super) fn order(nodes: &[Value]) -> Vec<&Value> {
     let rank = |node: &Value| match &node["ManagerStatus"] {
         Value::Null => 0,
         manager if manager["Leader"] == true => 2,
@@ -61,7 +62,7 @@ fn has_architecture(node: &Value, machine: &str) -> bool {
 }
 
 /// Returns the reason why the upgrade cannot begin or continue with a node: the swarm would lose its quorum.
-fn quorum_risk(nodes: &[Value], next: &Value) -> Option<String> {
+pub(super) fn quorum_risk(nodes: &[Value], next: &Value) -> Option<String> {
     let votes = |node: &Value| !node["ManagerStatus"].is_null() && node["Spec"]["Role"] != "observer";
     let managers: Vec<&Value> = nodes.iter().filter(|node| votes(node)).collect();
     let down = managers.iter().filter(|n| n["ManagerStatus"]["Reachability"] != "reachable");
@@ -93,36 +94,68 @@ fn lost(before: &[Value], after: &[Value]) -> Vec<String> {
     before.iter().filter(|c| !is_fine(&c["Id"])).map(name).collect()
 }
 
-pub(super) async fn upgrade(app: &App, matches: &Matches) -> Result<u8, Failure> {
-    let program = ServerBinary::required(matches).await?;
-    let members = Members::load(app).await?;
-    let chosen: Vec<Value> = if matches.args().is_empty() {
-        members.nodes.clone()
+/// Returns the nodes with these names, or all. `machine` is the architecture of the new binary. Fails if the upgrade must not begin.
+pub(super) fn select(nodes: &[Value], names: &[String], machine: Option<&str>) -> Result<Vec<Value>, Failure> {
+    let mut chosen: Vec<Value> = if names.is_empty() {
+        nodes.to_vec()
     } else {
-        let found: Result<_, String> = matches.args().iter().map(|n| member::find(&members.nodes, n).cloned()).collect();
-        found?
+        names.iter().map(|name| member::find(nodes, name).cloned()).collect::<Result<_, String>>()?
     };
     if let Some(node) = chosen.iter().find(|n| n["Status"]["State"] != "ready") {
         let (name, state) = (member::name(node), text(&node["Status"]["State"]));
         return Err(Failure::new(format!("{name} is {state}: start it, or name the hosts to upgrade")));
     }
-    let (chosen, others): (Vec<Value>, Vec<Value>) =
-        chosen.into_iter().partition(|node| has_architecture(node, program.machine));
-    if !others.is_empty() {
-        let names: Vec<&str> = others.iter().map(member::name).collect();
-        let text = format!(
-            "{}: not upgraded, because this binary is for {} processors: install the binary or package for their architecture there",
-            names.join(", "),
-            program.machine
-        );
-        if !matches.args().is_empty() {
-            return Err(Failure::new(text));
+    if let Some(machine) = machine {
+        let others: Vec<Value> = chosen.extract_if(.., |node| !has_architecture(node, machine)).collect();
+        if !others.is_empty() {
+            let text = format!(
+                "{}: not upgraded, because this binary is for {machine} processors: install the binary or package for their architecture there",
+                Vec::from_iter(others.iter().map(member::name)).join(", ")
+            );
+            if !names.is_empty() {
+                return Err(Failure::new(text));
+            }
+            warn(&text);
         }
-        warn(&text);
     }
-    if let Some(node) = outdated(&members.nodes, &chosen) {
+    if let Some(node) = outdated(nodes, &chosen) {
         return Err(Failure::new(format!("No host was upgraded, because {} {}", member::name(node), outdated_notice())));
     }
+    Ok(chosen)
+}
+
+/// The program that a host has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Installed {
+    /// The binary that the upgrade would install.
+    Same,
+    /// Another binary, which belongs to the package manager.
+    Package,
+    /// Another binary, which the upgrade can replace.
+    Other,
+}
+
+impl Installed {
+    pub(super) async fn read(session: &SshSession, program: Option<&ServerBinary>) -> Result<Self, String> {
+        let installed = session.run("command -v skep; sha256sum < \"$(command -v skep)\" | cut -c 1-64").await?;
+        let (path, digest) = installed.trim().split_once('\n').unwrap_or_default();
+        Ok(if program.is_some_and(|program| program.digest() == digest) {
+            Self::Same
+        } else if path == "/usr/bin/skep" {
+            Self::Package
+        } else {
+            Self::Other
+        })
+    }
+}
+
+pub(super) async fn upgrade(app: &App, matches: &Matches) -> Result<u8, Failure> {
+    if matches.on("dry-run") {
+        return dry_run(app, matches).await;
+    }
+    let program = ServerBinary::required(matches).await?;
+    let members = Members::load(app).await?;
+    let chosen = select(&members.nodes, matches.args(), Some(program.machine))?;
     let with_reboot = matches.on("reboot");
     if let Some(local) = chosen.iter().find(|node| with_reboot && members.is_local(node)) {
         // The command would end when its machine restarts.
@@ -161,13 +194,10 @@ async fn host(members: &Members<'_>, program: &ServerBinary, node: &Value) -> Re
         return Err(risk);
     }
     let session = members.connect(node).await?;
-    let installed = session.run("command -v skep; sha256sum < \"$(command -v skep)\" | cut -c 1-64").await?;
-    let (path, digest) = installed.trim().split_once('\n').unwrap_or_default();
-    if digest == program.digest() {
-        return Ok("is up to date");
-    }
-    if path == "/usr/bin/skep" {
-        return Err("Skep is from a package there: upgrade the package instead".to_owned());
+    match Installed::read(&session, Some(program)).await? {
+        Installed::Same => return Ok("is up to date"),
+        Installed::Package => return Err("Skep is from a package there: upgrade the package instead".to_owned()),
+        Installed::Other => {}
     }
     let before = containers(&session, "/containers/json").await?;
     // An interrupted upgrade may have left an older binary.

@@ -168,6 +168,7 @@ fn managers_are_upgraded_and_downgraded_under_load() {
     }
     let Some(old) = released::previous() else { return skip("needs the previous release in SKEP_PREVIOUS") };
     let bed = start(&old);
+    super::dry_run::check(&bed, &old);
     in_project(&bed, &old, "manager", 1, "up");
     let history = "stack history --quiet shop";
     under_load(&bed, || {

@@ -1,0 +1,84 @@
+//! `host upgrade --dry-run`: shows the hosts that an upgrade would change, and the services that this version would treat differently.
+//! The daemons still run the previous release, so only its calls are used.
+
+use futures_util::stream::{self, StreamExt};
+use serde_json::Value;
+use skep_cli::app::{App, Failure};
+use skep_cli::client::query;
+use skep_cli::grammar::Matches;
+use skep_cli::output::print;
+use skep_explain::upgrade::{SwarmObjects, report};
+use skep_own_api::entry::EntryView;
+use skep_units::text::printable;
+
+use super::member::{self, Members};
+use super::program::ServerBinary;
+use super::text;
+use super::upgrade::{Installed, order, quorum_risk, select};
+
+/// Max hosts that are connected at the same time, as in `host add`.
+const PARALLEL: usize = 16;
+
+pub(super) async fn dry_run(app: &App, matches: &Matches) -> Result<u8, Failure> {
+    if matches.on("reboot") {
+        return Err(Failure::new("--dry-run does not check restarts of machines: run it without --reboot"));
+    }
+    // On macOS and Windows, the report needs no package.
+    let program = ServerBinary::chosen(matches).await?;
+    let members = Members::load(app).await?;
+    let chosen = select(&members.nodes, matches.args(), program.as_ref().map(|program| program.machine));
+    if let Ok(chosen) = &chosen {
+        let lines = stream::iter(order(chosen)).map(|node| host(&members, program.as_ref(), node));
+        let lines: String = lines.buffered(PARALLEL).collect().await;
+        print(&format!("Hosts, in the order of the upgrade:\n{lines}\n"))?;
+    }
+    // The changes matter also if the upgrade cannot begin yet.
+    let reported = changes(&members).await.and_then(|changes| print(&changes));
+    chosen.and(reported).map(|()| 0)
+}
+
+/// Returns the line of a host. It may be upgraded in another way than over SSH, so a failed connection is only reported.
+async fn host(members: &Members<'_>, program: Option<&ServerBinary>, node: &Value) -> String {
+    let installed = async { Installed::read(&members.connect(node).await?, program).await };
+    let step = next_step(installed.await, quorum_risk(&members.nodes, node));
+    let version = text(&node["Description"]["Engine"]["EngineVersion"]);
+    printable(&format!("  {} ({version}): {step}", member::name(node))) + "\n"
+}
+
+fn next_step(installed: Result<Installed, String>, quorum_risk: Option<String>) -> String {
+    match (installed, quorum_risk) {
+        (_, Some(risk)) => format!("must wait: {risk}"),
+        (Ok(Installed::Same), None) => "is up to date".to_owned(),
+        (Ok(Installed::Other), None) => "would be upgraded".to_owned(),
+        (Ok(Installed::Package), None) => "has Skep from a package: upgrade it with the package manager".to_owned(),
+        (Err(cause), None) => format!("cannot be upgraded from here: {cause}"),
+    }
+}
+
+/// Reads the swarm, and returns the changes that concern it.
+async fn changes(members: &Members<'_>) -> Result<String, Failure> {
+    let client = members.client;
+    let tasks = query("/tasks", &[("filters", r#"{"desired-state":["running"]}"#)]);
+    let (swarm, services, tasks, networks, entry) = tokio::try_join!(
+        client.call("GET", "/swarm", None),
+        client.get_as::<Vec<Value>>("/services"),
+        client.get_as::<Vec<Value>>(&tasks),
+        client.get_as::<Vec<Value>>("/networks"),
+        members.app.unversioned().get_as::<EntryView>("/skep/v1/entry"),
+    )?;
+    let (nodes, hosts) = (&members.nodes, &entry.hosts);
+    Ok(report(&SwarmObjects { swarm: &swarm, nodes, services: &services, tasks: &tasks, networks: &networks, hosts }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_reachable_host_without_a_package_would_be_upgraded() {
+        assert_eq!(next_step(Ok(Installed::Other), None), "would be upgraded");
+        assert!(next_step(Ok(Installed::Package), None).contains("package manager"));
+        assert_eq!(next_step(Err("ssh: refused".to_owned()), None), "cannot be upgraded from here: ssh: refused");
+        assert_eq!(next_step(Ok(Installed::Other), Some("no quorum".to_owned())), "must wait: no quorum");
+    }
+}
