@@ -86,7 +86,8 @@ fn describe(types: &mut Types, module: &Module, handler: &ItemFn) -> Result<(Str
         FnArg::Typed(typed) => generic(&typed.ty),
         FnArg::Receiver(_) => None,
     });
-    let (mut details, mut query) = (String::new(), String::new());
+    let mut details = String::new();
+    let mut query = String::new();
     for (name, arguments) in parameters {
         match (name.as_str(), arguments.as_slice()) {
             ("JsonBody" | "Body", _) if item("- Request: ").is_none() => {

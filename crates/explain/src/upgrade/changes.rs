@@ -324,7 +324,8 @@ fn runs_with_old_ports(service: &Value, all: &Inventory<'_>) -> bool {
 
 /// Follows `plan::stack::defaults`. The previous release let only servers overlap, so a server that stops first has asked for it.
 fn will_overlap(service: &Value, all: &Inventory<'_>) -> bool {
-    let (spec, task) = (&service["Spec"], template(service));
+    let spec = &service["Spec"];
+    let task = template(service);
     let host = &container(service)["HostConfig"];
     let writes = |mount: &Value| matches!(text(mount, "/Type"), "volume" | "bind") && mount["ReadOnly"] != true;
     let is_host = |attachment: &Value| NetworkId::find_predefined(text(attachment, "/Target")) == Some(NetworkId::HOST);

@@ -111,7 +111,8 @@ fn encryption_needs_two_nodes_and_a_public_address_or_the_label() {
 
 #[test]
 fn changes_of_tasks_name_their_services() {
-    let (networks, ports) = ("TaskTemplate/Networks", "EndpointSpec/Ports");
+    let networks = "TaskTemplate/Networks";
+    let ports = "EndpointSpec/Ports";
     let remedies = [(networks, json!([{"Target": "open"}])), (ports, json!([{"PublishMode": "host"}]))];
     assert_names("default bridge", &[(networks, Value::Null), (ports, json!([{"PublishMode": "ingress"}]))], &remedies);
     assert_names("default bridge", &[(networks, Value::Null), ("Labels/skep.host", json!("a.test"))], &[]);
@@ -131,7 +132,8 @@ fn changes_of_tasks_name_their_services() {
 
 #[test]
 fn changes_of_deploys_name_the_services_of_stacks() {
-    let (ports, mounts) = ("EndpointSpec/Ports", "TaskTemplate/ContainerSpec/Mounts");
+    let ports = "EndpointSpec/Ports";
+    let mounts = "TaskTemplate/ContainerSpec/Mounts";
     let obstacles = [
         ("Labels", json!({})),
         ("TaskTemplate/ContainerSpec/Labels/com.skep.compose", json!("true")),

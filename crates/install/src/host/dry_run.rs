@@ -66,7 +66,8 @@ async fn changes(members: &Members<'_>) -> Result<String, Failure> {
         client.get_as::<Vec<Value>>("/networks"),
         members.app.unversioned().get_as::<EntryView>("/skep/v1/entry"),
     )?;
-    let (nodes, hosts) = (&members.nodes, &entry.hosts);
+    let nodes = &members.nodes;
+    let hosts = &entry.hosts;
     Ok(report(&SwarmObjects { swarm: &swarm, nodes, services: &services, tasks: &tasks, networks: &networks, hosts }))
 }
 

@@ -323,7 +323,8 @@ impl<'a> Types<'a> {
 
 /// Replaces each link of rustdoc whose text is its path.
 fn replace_links(text: &str, mut replace: impl FnMut(&[String]) -> Result<String, String>) -> Result<String, String> {
-    let (mut out, mut rest) = (String::new(), text);
+    let mut out = String::new();
+    let mut rest = text;
     while let Some((before, link)) = rest.split_once("[`")
         && let Some((path, after)) = link.split_once("`]")
     {
