@@ -72,12 +72,13 @@ impl Store {
                 }
             }
         }
+        let ended = self.deploy_events(transaction);
         for (stack, deploy) in &transaction.deploys {
             set(&mut self.deploys, stack.clone(), deploy.clone());
         }
         self.write_stacks(transaction, &changes);
         self.keep_unknown(transaction);
-        self.record(index, &changes, transaction);
+        self.record(index, &changes, transaction, ended);
         Ok(changes)
     }
 

@@ -107,6 +107,8 @@ fn node(old: &Node, new: &Node, a: &mut Attributes) {
     note(a, "state", old.state.as_str(), new.state.as_str());
     let disk = |node: &Node| if node.description.has_full_disk { "full" } else { "ok" };
     note(a, "disk", disk(old), disk(new));
+    let network = |node: &Node| if node.underlay.is_cut_off { "cut-off" } else { "ok" };
+    note(a, "network", network(old), network(new));
 }
 
 fn service(old: &Service, new: &Service, a: &mut Attributes) {

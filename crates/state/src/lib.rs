@@ -21,6 +21,7 @@
 mod apply;
 mod backup_events;
 mod codec;
+mod deploy_events;
 mod dump;
 mod events;
 mod index;

@@ -1,4 +1,4 @@
-//! The timeline of the swarm: the latest changes of services and nodes, and the latest failures of tasks. Each manager derives it from the
+//! The timeline of the swarm: the latest changes of services, stacks and nodes, and the latest failures of tasks. Each manager derives it from the
 //! transactions, so it needs no entries in the log, and every manager has it.
 
 use std::collections::BTreeMap;
@@ -21,7 +21,7 @@ const MAX_FAILURES: usize = 1000;
 /// Max failures of one service. A service that crashes all the time must not displace the failures of others.
 const MAX_OF_SERVICE: usize = 20;
 /// Max length of an error in characters.
-const MAX_ERROR: usize = 300;
+pub(crate) const MAX_ERROR: usize = 300;
 
 /// Index of the transaction, and the number of the event in it.
 type Position = (u64, u32);
@@ -100,8 +100,8 @@ impl Store {
         self.timeline.since(after).iter().map(|recorded| recorded.event.clone()).collect()
     }
 
-    /// Adds the changes of a transaction to the timeline.
-    pub(crate) fn record(&mut self, index: u64, changes: &[Change], transaction: &Transaction) {
+    /// Adds the changes of a transaction to the timeline, followed by the events of the deploys that it has `ended`.
+    pub(crate) fn record(&mut self, index: u64, changes: &[Change], transaction: &Transaction, ended: Vec<Event>) {
         let mut number = 0;
         for change in changes {
             let (failed, mut event) = match change {
@@ -121,9 +121,9 @@ impl Store {
             number += 1;
         }
         let of = |change| [backup_events(change, transaction.time), self.volume_events(change, transaction.time)].concat();
-        let of_volumes: Vec<_> = changes.iter().flat_map(of).collect();
-        for (service, event) in of_volumes {
-            self.timeline.add(Arc::new(RecordedEvent { index, number, failed: Some(service), event }));
+        let of_volumes: Vec<_> = changes.iter().flat_map(of).map(|(service, event)| (Some(service), event)).collect();
+        for (failed, event) in of_volumes.into_iter().chain(ended.into_iter().map(|event| (None, event))) {
+            self.timeline.add(Arc::new(RecordedEvent { index, number, failed, event }));
             number += 1;
         }
     }
@@ -159,6 +159,7 @@ fn is_significant(change: &Change) -> bool {
         Change::Node { old: Some(old), new: Some(new), .. } => {
             (old.state, old.role_name(), old.spec.availability, old.description.has_full_disk)
                 != (new.state, new.role_name(), new.spec.availability, new.description.has_full_disk)
+                || old.underlay.is_cut_off != new.underlay.is_cut_off
         }
         Change::Node { new, .. } => new.is_none(),
         Change::Service { old: Some(old), new: Some(new), .. } => {
@@ -237,6 +238,16 @@ mod tests {
         assert_eq!(store.timeline(6).len(), 2);
         let copy = Store::restore(Dump::read(&mut &*store.dump().to_vec().unwrap()).unwrap()).unwrap();
         assert!(copy.is_same(&store) && lines(&copy) == expected);
+    }
+
+    #[test]
+    fn node_that_is_cut_off_is_recorded() {
+        let mut store = Store::default();
+        write(&mut store, "", vec![node(NodeState::Ready)]);
+        let mut cut = Node::clone(store.node(NodeId(1)).unwrap());
+        cut.underlay.is_cut_off = true;
+        write(&mut store, "", vec![Op::PutNode(Box::new(cut))]);
+        assert_eq!(lines(&store), ["2 node update name=w1 network.new=cut-off network.old=ok"]);
     }
 
     #[test]
