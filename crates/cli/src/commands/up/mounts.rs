@@ -31,6 +31,8 @@ pub(super) struct Surroundings<'a> {
 pub(super) struct MountNeeds {
     /// Paths of this computer to send, by service. The mount of path *n* has the subpath *n*, and no source yet.
     pub(super) sent: BTreeMap<String, Vec<PathBuf>>,
+    /// Each of these paths as a Compose file names it: `./nginx/default.conf`.
+    pub(super) names: BTreeMap<PathBuf, String>,
     /// Volumes that stand for a directory of this computer, by name.
     pub(super) volumes: BTreeMap<String, ProjectVolume>,
     /// Paths of a node that tie their users to it, by service. A path within another one counts as the outer one.
@@ -160,6 +162,9 @@ pub(super) fn decide(stack: &mut Stack, surroundings: &Surroundings<'_>) -> Moun
                     let sent = needs.sent.entry(name.clone()).or_default();
                     let options = json!({"Subpath": sent.len().to_string()});
                     *mount = json!({"Type": "image", "Target": mount["Target"], "ReadOnly": true, "ImageOptions": options});
+                    let name = relative(&path, surroundings.directory);
+                    let start = if path.starts_with(surroundings.directory) { "./" } else { "" };
+                    needs.names.insert(path.clone(), format!("{start}{name}"));
                     sent.push(path);
                 }
                 Some(outer) if is_local && !surroundings.is_on_node => {
@@ -232,6 +237,7 @@ mod tests {
         let volume = format!("volume app_{}", path_name("data"));
         assert_eq!(mounts, ["image ", "image ", &volume, &format!("{volume}logs")]);
         assert_eq!(needs.sent["app_db"], [Path::new("/x/a.conf"), Path::new("/x/conf")]);
+        assert_eq!(Vec::from_iter(needs.names.values()), ["./a.conf", "./conf"]);
         let media = BTreeSet::from(["/srv/media".to_owned()]);
         assert_eq!(needs.paths, [("app_web".to_owned(), media.clone()), ("app_worker".to_owned(), media)].into());
     }

@@ -15,6 +15,8 @@ use crate::output::warn;
 const MAX_BYTES: u64 = 100_000_000;
 /// Size of a file's header in the archive.
 const HEADER_BYTES: u64 = 512;
+/// Bytes of the digest of one path. It only shows people which path has changed.
+const PART_BYTES: usize = 6;
 
 /// A path of this computer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,6 +53,8 @@ pub(super) fn examine(path: &Path) -> LocalPath {
 pub(super) struct PackedFiles {
     /// Digest of names, modes and contents. Times and owners differ between checkouts of the same files.
     pub(super) digest: String,
+    /// A short digest of each path that was added, which does not depend on the other paths.
+    pub(super) parts: Vec<String>,
     /// ID of the image.
     pub(super) id: String,
     config: String,
@@ -62,6 +66,7 @@ pub(super) struct PackedFiles {
 pub(super) struct Packer {
     layer: Builder<Vec<u8>>,
     content: Sha256,
+    parts: Vec<Sha256>,
     bytes: u64,
 }
 
@@ -72,11 +77,12 @@ fn with_path(path: &Path, error: &io::Error) -> io::Error {
 
 impl Packer {
     pub(super) fn new() -> Self {
-        Self { layer: Builder::new(Vec::new()), content: Sha256::new(), bytes: 0 }
+        Self { layer: Builder::new(Vec::new()), content: Sha256::new(), parts: Vec::new(), bytes: 0 }
     }
 
     /// Adds a file, or a directory with all that it contains. Like a bind mount, this follows a symlink only at `source` itself.
     pub(super) fn add(&mut self, source: &Path, name: &Path) -> io::Result<()> {
+        self.parts.push(Sha256::new());
         let mut open = vec![(fs::canonicalize(source).map_err(|e| with_path(source, &e))?, name.to_owned())];
         while let Some((path, name)) = open.pop() {
             let mut children = self.entry(&path, &name).map_err(|e| with_path(&path, &e))?;
@@ -136,9 +142,17 @@ impl Packer {
     }
 
     fn identify(&mut self, header: &Header, name: &Path, content: &[u8]) -> io::Result<()> {
-        self.content.update(with_slashes(name).as_os_str().as_encoded_bytes());
-        self.content.update(format!("\0{} {} {}\0", header.entry_type().as_byte(), header.mode()?, content.len()));
-        self.content.update(content);
+        let attributes = format!("\0{} {} {}\0", header.entry_type().as_byte(), header.mode()?, content.len());
+        let update = |digest: &mut Sha256, name: &Path| {
+            digest.update(with_slashes(name).as_os_str().as_encoded_bytes());
+            digest.update(&attributes);
+            digest.update(content);
+        };
+        update(&mut self.content, name);
+        if let Some(part) = self.parts.last_mut() {
+            // The first component is the position of the path among the others.
+            update(part, &name.iter().skip(1).collect::<PathBuf>());
+        }
         Ok(())
     }
 
@@ -148,7 +162,8 @@ impl Packer {
         // The image is only mounted, so it fits every architecture.
         let rootfs = json!({"type": "layers", "diff_ids": [digest(&layer)]});
         let config = json!({"architecture": "amd64", "os": "linux", "config": {}, "rootfs": rootfs}).to_string();
-        Ok(PackedFiles { digest: hex::encode(self.content.finalize()), id: digest(config.as_bytes()), config, layer })
+        let parts = self.parts.into_iter().map(|part| hex::encode(&part.finalize()[..PART_BYTES])).collect();
+        Ok(PackedFiles { digest: hex::encode(self.content.finalize()), parts, id: digest(config.as_bytes()), config, layer })
     }
 }
 
@@ -215,6 +230,20 @@ mod tests {
             assert!(!seen.contains(&digest()));
             seen.push(digest());
         }
+    }
+
+    #[test]
+    fn digest_of_a_path_does_not_depend_on_the_others() {
+        let dir = tempfile::tempdir().unwrap();
+        let [first, second] = ["a", "b"].map(|name| dir.path().join(name));
+        fs::write(&first, "1").unwrap();
+        fs::write(&second, "2").unwrap();
+        let mut both = Packer::new();
+        both.add(&first, Path::new("0")).unwrap();
+        both.add(&second, Path::new("1")).unwrap();
+        let parts = both.finish().unwrap().parts;
+        assert_ne!(parts[0], parts[1]);
+        assert_eq!(parts[1..], packed(&second).unwrap().parts);
     }
 
     #[test]

@@ -139,7 +139,7 @@ fn fields(changes: &[SpecDifference]) -> BTreeSet<String> {
         // Clients note the image in a label, too.
         (Some((_, IMAGE)), _) => "image".to_owned(),
         (Some((_, protect::ADDED)), _) => "protection".to_owned(),
-        (Some((_, send::DIGEST)), _) => "files".to_owned(),
+        (Some((_, send::DIGEST | send::SOURCES)), _) => "files".to_owned(),
         (Some((_, skep_types::stack::STOPPED_LABEL)), _) => "starts again".to_owned(),
         (Some((_, label)), _) => format!("label {}{label}", if change.new.is_none() { "-" } else { "" }),
         (None, Some(variable)) => format!("env {variable}"),

@@ -21,6 +21,9 @@ use crate::platform;
 
 /// Label of a service with the digest of its sent files.
 pub(super) const DIGEST: &str = "com.skep.up.files";
+/// Label of a service with the name and a digest of each sent path, as JSON: `[["./nginx.conf","1fcc7e0865e7"]]`. The subpath of a mount
+/// is the position in this list. The web page names the changed files with it.
+pub(super) const SOURCES: &str = "com.skep.up.sources";
 /// Time for the managers to learn of a new volume. Nodes report their volumes at least every 20 s.
 const REPORT_LIMIT: Duration = Duration::from_secs(60);
 /// Interval at which the managers are asked again.
@@ -71,6 +74,13 @@ impl Uploads {
             let same = deployed.working(&service.name).filter(|spec| spec["Labels"][DIGEST] == packed.digest.as_str());
             let known = same.and_then(|spec| mounts(spec).find(|mount| is_sent(mount)));
             set_source(service, known.map_or(&packed.id, |mount| text(&mount["Source"])), &packed.digest);
+            // A service of an earlier release stays up to date. It gets the label with the next change of its files.
+            let lacks_label =
+                |spec: &Value| spec["Labels"][DIGEST] == packed.digest.as_str() && spec["Labels"][SOURCES].is_null();
+            if !deployed.spec(&service.name).is_some_and(lacks_label) {
+                let sources: Vec<_> = paths.iter().map(|path| needs.names.get(path)).zip(&packed.parts).collect();
+                service.body["Labels"][SOURCES] = json!(json!(sources).to_string());
+            }
             if known.is_none() {
                 uploads.images.push((tag(&service.name), packed));
             }
