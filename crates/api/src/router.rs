@@ -112,6 +112,7 @@ pub fn router(app: ApiState) -> Router {
         .route("/skep/v1/entry/check", post(url_check::check))
         .route("/skep/v1/entry/renew", post(entry::renew))
         .route("/skep/v1/entry/logs", get(entry_logs::logs))
+        .route("/skep/v1/stacks", get(history::list))
         .route("/skep/v1/stacks/{name}/deploy", get(deploys::inspect).post(deploys::create).delete(deploys::cancel))
         .route("/skep/v1/stacks/{name}/rollback", post(stacks::roll_back))
         .route("/skep/v1/stacks/{name}/plan", post(stacks::plan))

@@ -52,6 +52,20 @@ pub struct ChangedService {
     pub inherited: bool,
 }
 
+/// A stack that has services, in the response of `GET stacks`.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ListedStack {
+    /// Name of the stack.
+    pub name: String,
+    /// The latest deploy that has neither failed nor is in progress, without its services. Null if none is known.
+    pub current: Option<HistoryEntry>,
+    /// The latest deploy of all, without its services. Null if none is known.
+    pub latest: Option<HistoryEntry>,
+    /// The errors of the latest deploy, if it has failed.
+    pub errors: Vec<String>,
+}
+
 /// The request to return to an earlier deploy.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]

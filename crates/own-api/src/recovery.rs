@@ -66,4 +66,6 @@ pub struct RecoveryReport {
     pub error: Option<String>,
     /// The swarm runs the stacks of another one, and does not replace it.
     pub is_rehearsal: bool,
+    /// The settings of `skep protect` give the stacks standbys. With a target, they also give them backups.
+    pub is_protected: bool,
 }

@@ -1,24 +1,59 @@
-//! `/skep/v1/stacks/{name}/history`: the versions of a stack.
+//! `/skep/v1/stacks` and `/skep/v1/stacks/{name}/history`: the versions of stacks.
 
 mod migrations;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
-use skep_own_api::history::{ChangedService, HistoryEntry};
+use skep_own_api::history::{ChangedService, HistoryEntry, ListedStack};
 use skep_types::ServiceId;
-use skep_types::control::Code;
-use skep_types::history::ChangeKind;
+use skep_types::control::{Code, ControlRequest};
+use skep_types::deploy::{DeployRequest, DeployState};
+use skep_types::file::StoredFile;
+use skep_types::history::{ChangeKind, STACK_LABEL};
+use skep_types::reason::Reason;
 use skep_types::stack::{Stack, StackVersion, VersionChange};
 
+use super::deploys;
 use crate::ApiState;
 use crate::error::{ApiError, Handled};
 use crate::keys::earlier::is_of_key;
 use crate::swarm::settings_json::OwnFields;
-use crate::swarm::spec_write;
+use crate::swarm::{services, spec_write};
+
+/// Max stacks that are read at the same time. On a follower, each waits for the leader.
+const PARALLEL: usize = 16;
+
+/// Lists the stacks that have services, each with its current version and its latest deploy.
+///
+/// - Response: an array of [`ListedStack`]
+pub(crate) async fn list(State(app): State<ApiState>) -> Handled {
+    let all = services::fetch(&app, ControlRequest::ListServices).await?;
+    let names: BTreeSet<String> = all.iter().filter_map(|service| service.spec.labels.get(STACK_LABEL).cloned()).collect();
+    let configs = migrations::configs(&app).await?;
+    let stacks = stream::iter(names).map(|name| listed(&app, name, &configs)).buffered(PARALLEL);
+    Ok(Json(stacks.try_collect::<Vec<_>>().await?).into_response())
+}
+
+async fn listed(app: &ApiState, name: String, configs: &[Arc<StoredFile>]) -> Handled<ListedStack> {
+    let Stack { versions, .. } = read(app, &name, configs).await?;
+    let is_complete = |version: &&StackVersion| matches!(version.state, None | Some(DeployState::Succeeded));
+    let mut errors = Vec::new();
+    if versions.last().is_some_and(StackVersion::has_failed) {
+        match deploys::call(app, name.clone(), DeployRequest::Get).await {
+            Ok(deploy) => errors = deploys::shown(&deploy).errors,
+            // The stack was removed meanwhile.
+            Err(error) if error.0.reason() == Some(Reason::NoDeploy) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(ListedStack { name, current: versions.iter().rfind(is_complete).map(brief), latest: versions.last().map(brief), errors })
+}
 
 /// Lists the deploys of a stack.
 ///
@@ -34,12 +69,17 @@ pub(crate) async fn history(State(app): State<ApiState>, Path(stack): Path<Strin
 
 /// Returns the versions of a stack. Fails if it has none.
 pub(super) async fn versions(app: &ApiState, name: &str) -> Handled<Stack> {
-    let records = migrations::records(app, name).await?;
-    let mut stack = app.cluster.stack_versions(name, migrations::changes(app, name, &records).await?).await?;
-    migrations::renumber(&mut stack.versions, &records);
+    let stack = read(app, name, &migrations::configs(app).await?).await?;
     if stack.versions.is_empty() {
         return Err(ApiError::new(Code::NotFound, format!("nothing found in stack: {name}")));
     }
+    Ok(stack)
+}
+
+async fn read(app: &ApiState, name: &str, configs: &[Arc<StoredFile>]) -> Handled<Stack> {
+    let records = migrations::records(configs, name);
+    let mut stack = app.cluster.stack_versions(name, migrations::changes(app, name, &records).await?).await?;
+    migrations::renumber(&mut stack.versions, &records);
     Ok(stack)
 }
 
@@ -57,6 +97,11 @@ fn shown(version: &StackVersion) -> HistoryEntry {
         reverted: change.is_reverted,
         inherited: change.is_inherited,
     };
+    HistoryEntry { services: version.changes.iter().map(service).collect(), ..brief(version) }
+}
+
+/// Returns a version without its services.
+fn brief(version: &StackVersion) -> HistoryEntry {
     HistoryEntry {
         time: version.started.rfc3339(),
         id: version.started.0.to_string(),
@@ -66,7 +111,7 @@ fn shown(version: &StackVersion) -> HistoryEntry {
         commit: version.commit.clone(),
         restores: version.restores,
         is_of_other_owner: false,
-        services: version.changes.iter().map(service).collect(),
+        services: Vec::new(),
     }
 }
 

@@ -3,6 +3,7 @@
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
+use skep_options::protect::Settings;
 use skep_own_api::recovery::{MissingVolume, RecoveryBody, RecoveryReport, RecoveryView};
 use skep_types::control::Code;
 use skep_types::recovery::{RecoveredVolume, RecoveryPlan, RecoveryRequest, RecoveryStatus, RecoveryStep};
@@ -19,7 +20,9 @@ use crate::error::{ApiError, Handled};
 /// - Response: [`RecoveryReport`]
 pub(crate) async fn status(State(app): State<ApiState>) -> Handled {
     let RecoveryStatus { target, state, is_current } = app.cluster.recovery_status().await?;
+    let cluster = app.cluster.info().await.cluster;
     let report = RecoveryReport {
+        is_protected: Settings::of(cluster.as_ref().map(|cluster| &cluster.spec.labels)).is_some(),
         target,
         time: state.stacks.map(|last| last.at.rfc3339()),
         is_current,

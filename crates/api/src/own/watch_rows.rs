@@ -1,13 +1,15 @@
 //! JSON of the objects on the watch stream. Rows contain what lists show; everything else has its own calls.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 use skep_types::file::{FileKind, StoredFile};
 use skep_types::history::STACK_LABEL;
 use skep_types::object::{Network, Node, Service, TaskState, UpdateStatus};
-use skep_types::spec::{Labels, PortConfig, ServiceMode};
+use skep_types::path::is_system;
+use skep_types::spec::{Labels, MountKind, PortConfig, ServiceMode};
 use skep_types::watch::{ListedTask, ManagerGroup, ObjectId, SwarmObjects};
 use skep_types::{FileId, NetworkId, NodeId, ServiceId, TaskId, Time};
 
@@ -63,6 +65,9 @@ struct ServiceRow<'a> {
     configs: Vec<FileId>,
     #[serde(skip_serializing_if = "is_default")]
     can_roll_back: bool,
+    /// Bind mounts with data. They are no volumes, so they have neither backups nor standbys.
+    #[serde(skip_serializing_if = "is_default")]
+    host_paths: Vec<&'a str>,
 }
 
 #[derive(Serialize)]
@@ -121,6 +126,12 @@ struct NodeRow<'a> {
     disk_warning: &'a str,
     #[serde(skip_serializing_if = "is_default")]
     warning: &'a str,
+    /// Most other nodes do not reach it.
+    #[serde(skip_serializing_if = "is_default")]
+    cut_off: bool,
+    /// Nodes that do not answer its probes.
+    #[serde(skip_serializing_if = "is_default")]
+    silent: &'a [NodeId],
     availability: &'static str,
     #[serde(skip_serializing_if = "is_default")]
     address: String,
@@ -187,6 +198,7 @@ fn update(status: &UpdateStatus) -> UpdateRow<'_> {
 fn service(service: &Service) -> ServiceRow<'_> {
     let (spec, container) = (&service.spec, &service.spec.task.container);
     let files = |kind: FileKind| container.files.iter().filter(|file| file.kind == kind).map(|file| file.id).collect();
+    let written = container.mounts.iter().filter(|mount| mount.kind == MountKind::Bind && !mount.read_only);
     ServiceRow {
         id: service.id,
         name: &spec.name,
@@ -212,6 +224,7 @@ fn service(service: &Service) -> ServiceRow<'_> {
         secrets: files(FileKind::Secret),
         configs: files(FileKind::Config),
         can_roll_back: service.previous_spec.is_some(),
+        host_paths: written.map(|mount| mount.source.as_str()).filter(|path| !is_system(Path::new(path))).collect(),
     }
 }
 
@@ -248,6 +261,8 @@ fn node<'a>(node: &'a Node, managers: &ManagerGroup) -> NodeRow<'a> {
         full_disk: description.has_full_disk,
         disk_warning: &description.disk_warning,
         warning: &description.warning,
+        cut_off: node.underlay.is_cut_off,
+        silent: &description.reach.silent,
         availability: node.spec.availability.as_str(),
         address: node.addr.map(|address| address.to_string()).unwrap_or_default(),
         version: &description.engine_version,

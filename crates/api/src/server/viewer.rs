@@ -69,6 +69,8 @@ const CALLS: &[(Method, &str, ViewerContent)] = &[
     (Method::GET, "/skep/v1/services/{id}/scale-history", Unchanged),
     (Method::GET, "/skep/v1/load", Hidden),
     (Method::GET, "/skep/v1/load/services", Hidden),
+    (Method::GET, "/skep/v1/recovery", Unchanged),
+    (Method::GET, "/skep/v1/stacks", Hidden),
     (Method::GET, "/skep/v1/stacks/{name}/deploy", Unchanged),
     (Method::GET, "/skep/v1/stacks/{name}/history", Hidden),
     // Writes nothing.

@@ -1,6 +1,7 @@
 //! Reads the deploys that the first release stored in configs; see [`skep_types::migrations`].
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde_json::{Map, Value};
 use skep_types::control::{ControlRequest, ControlResponse};
@@ -42,15 +43,19 @@ impl StoredDeploy {
     }
 }
 
+/// Returns all configs, among which the records are.
+pub(super) async fn configs(app: &ApiState) -> Handled<Vec<Arc<StoredFile>>> {
+    match app.cluster.call(ControlRequest::ListFiles { kind: FileKind::Config }).await? {
+        ControlResponse::Files(files) => Ok(files),
+        other => Err(unexpected(&other)),
+    }
+}
+
 /// Returns the records of a stack, oldest first.
-pub(super) async fn records(app: &ApiState, stack: &str) -> Handled<Vec<StoredDeploy>> {
-    let configs = match app.cluster.call(ControlRequest::ListFiles { kind: FileKind::Config }).await? {
-        ControlResponse::Files(files) => files,
-        other => return Err(unexpected(&other)),
-    };
+pub(super) fn records(configs: &[Arc<StoredFile>], stack: &str) -> Vec<StoredDeploy> {
     let mut records: Vec<StoredDeploy> = configs.iter().filter_map(|file| StoredDeploy::read(file, stack)).collect();
     records.sort_by_key(|record| record.number);
-    Ok(records)
+    records
 }
 
 /// Returns the changes that only the records contain.
