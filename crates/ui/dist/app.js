@@ -426,14 +426,14 @@ function D(n, t) {
 	return "function" == typeof t ? t(n) : t;
 }
 // src/core/keys.ts
-var groups$1 = [];
+var groups = [];
 var PAIR = 1200;
 var first$1 = {
 	key: "",
 	at: 0
 };
 function activeKeys() {
-	return groups$1;
+	return groups;
 }
 function useKeys(title, keys) {
 	const holder = useHolder(keys);
@@ -442,8 +442,8 @@ function useKeys(title, keys) {
 			title,
 			keys: () => holder.current
 		};
-		groups$1.push(group);
-		return () => void groups$1.splice(groups$1.indexOf(group), 1);
+		groups.push(group);
+		return () => void groups.splice(groups.indexOf(group), 1);
 	}, [title]);
 }
 function useHolder(value) {
@@ -456,8 +456,8 @@ function typing(event) {
 	return target.isContentEditable || /^(INPUT|TEXTAREA|SELECT)$/.test(target.tagName);
 }
 function find$1(name) {
-	for (let i = groups$1.length - 1; i >= 0; i -= 1) {
-		const key = groups$1[i]?.keys().find((k) => k.key === name);
+	for (let i = groups.length - 1; i >= 0; i -= 1) {
+		const key = groups[i]?.keys().find((k) => k.key === name);
 		if (key) return key;
 	}
 }
@@ -617,7 +617,7 @@ function ended(task) {
 function wanted(task) {
 	return (ORDER[task.Desired] ?? 0) <= 9 && task.Desired !== "remove";
 }
-function kindOf$1(task, node) {
+function kindOf(task, node) {
 	if (task.State === "orphaned" || node?.State === "down" && !ended(task)) return "lost";
 	if (task.State === "failed" || task.State === "rejected") return "failed";
 	if (task.State === "complete") return "done";
@@ -697,10 +697,10 @@ function summarize(service, tasks, now) {
 		};
 	}
 	if (job && !hasTasks) out.target = 0;
-	out.kind = condition(out, job);
+	out.kind = condition$1(out, job);
 	return out;
 }
-function condition(s, job) {
+function condition$1(s, job) {
 	if (s.running >= s.target && !s.update?.paused && s.until === 1e400) return s.target === 0 ? "off" : job ? "done" : "running";
 	if (s.failed || s.update?.paused) return "failed";
 	return s.waiting > 0 ? "waiting" : "starting";
@@ -1223,7 +1223,7 @@ var STAY = 5e3;
 var STAY_ACTION = 3e4;
 var messages = [];
 var redraw$1 = () => {};
-function remove$1(message) {
+function remove(message) {
 	messages = messages.filter((m) => m !== message);
 	redraw$1();
 }
@@ -1235,7 +1235,7 @@ function toast(text, options = {}) {
 	};
 	messages = [...messages, message].slice(-3);
 	redraw$1();
-	setTimeout(() => remove$1(message), message.action ? STAY_ACTION : STAY);
+	setTimeout(() => remove(message), message.action ? STAY_ACTION : STAY);
 }
 function Toasts() {
 	const [, draw] = s(0);
@@ -1253,7 +1253,7 @@ function Toasts() {
 				m.action && a("button", {
 					type: "button",
 					onClick: () => {
-						remove$1(m);
+						remove(m);
 						m.action?.run();
 					},
 					children: m.action.label
@@ -1262,7 +1262,7 @@ function Toasts() {
 					type: "button",
 					class: "icon",
 					"aria-label": "Dismiss",
-					onClick: () => remove$1(m),
+					onClick: () => remove(m),
 					children: "×"
 				})
 			]
@@ -1270,17 +1270,17 @@ function Toasts() {
 	});
 }
 // src/parts/dialog.tsx
-var open$2;
+var open$1;
 var redraw = () => {};
 function openDialog(name, content) {
-	open$2 = {
+	open$1 = {
 		name,
 		content
 	};
 	redraw();
 }
 function closeDialog() {
-	open$2 = void 0;
+	open$1 = void 0;
 	redraw();
 }
 function Dialogs() {
@@ -1291,20 +1291,20 @@ function Dialogs() {
 	}, []);
 	d(() => {
 		const dialog = element.current;
-		if (open$2 && dialog && !dialog.open) {
+		if (open$1 && dialog && !dialog.open) {
 			dialog.showModal();
 			dialog.querySelector("[data-first]")?.focus();
 		}
-		if (!open$2 && dialog?.open) dialog.close();
+		if (!open$1 && dialog?.open) dialog.close();
 	});
 	return a("dialog", {
 		ref: element,
-		"aria-label": open$2?.name,
+		"aria-label": open$1?.name,
 		onClose: () => element.current?.open || closeDialog(),
 		onMouseDown: (event) => event.target === element.current && closeDialog(),
-		children: open$2 && a("div", {
+		children: open$1 && a("div", {
 			class: "sheet",
-			children: open$2.content(closeDialog)
+			children: open$1.content(closeDialog)
 		})
 	});
 }
@@ -1432,15 +1432,15 @@ function Team({ close }) {
 		a("ul", {
 			class: "d-access",
 			"aria-label": "Links and sessions",
-			children: all.map((a$4) => a("li", { children: [
-				a("b", { children: a$4.Role }),
+			children: all.map((a$5) => a("li", { children: [
+				a("b", { children: a$5.Role }),
 				a("span", {
 					class: "soft",
-					children: a$4.OpenedAt ? a($, { children: [
-						a$4.Address,
+					children: a$5.OpenedAt ? a($, { children: [
+						a$5.Address,
 						", since ",
 						a(Ago, {
-							time: a$4.OpenedAt,
+							time: a$5.OpenedAt,
 							ago: false
 						})
 					] }) : "link, not used yet"
@@ -1448,11 +1448,11 @@ function Team({ close }) {
 				a("span", { class: "space" }),
 				a("button", {
 					type: "button",
-					"aria-label": `${a$4.OpenedAt ? "End session" : "Remove link"} ${a$4.ID}`,
-					onClick: () => attempt(call("DELETE", `/skep/v1/ui/sessions/${a$4.ID}`).then(load)),
-					children: a$4.OpenedAt ? "End" : "Remove"
+					"aria-label": `${a$5.OpenedAt ? "End session" : "Remove link"} ${a$5.ID}`,
+					onClick: () => attempt(call("DELETE", `/skep/v1/ui/sessions/${a$5.ID}`).then(load)),
+					children: a$5.OpenedAt ? "End" : "Remove"
 				})
-			] }, a$4.ID))
+			] }, a$5.ID))
 		}),
 		a("div", {
 			class: "buttons",
@@ -1502,16 +1502,16 @@ function NewLink({ create }) {
 }
 // src/core/draw.ts
 var waiting = new Set();
-var frame$1 = 0;
+var frame = 0;
 function flush() {
-	frame$1 = 0;
+	frame = 0;
 	const calls = [...waiting];
 	waiting.clear();
 	for (const call of calls) call();
 }
 function nextFrame(draw) {
 	waiting.add(draw);
-	frame$1 ||= requestAnimationFrame(flush);
+	frame ||= requestAnimationFrame(flush);
 }
 function useStore(...parts) {
 	const [version, setVersion] = s(() => store.version(parts));
@@ -1552,17 +1552,24 @@ function useThrottled(compute, version, inputs, pause = 400) {
 }
 // src/core/problems.ts
 var PATIENCE = 3;
-function problems(store, now) {
-	const found = [];
+var MAX_NAMED = 3;
+function nodeProblems(store, now) {
 	const slots = new Map();
-	for (const node of store.Nodes.values()) {
-		const text = nodeProblem(store, node, now, slots);
-		if (text) found.push({
-			kind: "lost",
-			subject: { node },
-			text
-		});
-	}
+	return [...store.Nodes.values()].map((node) => ({
+		kind: "lost",
+		subject: { node },
+		text: nodeProblem(store, node, now, slots)
+	})).filter((problem) => problem.text);
+}
+function reachProblem(store, node) {
+	if (node.State !== "ready") return "";
+	if (node.CutOff) return "is cut off: most other nodes do not reach it";
+	const peers = (node.Silent ?? []).flatMap((id) => store.Nodes.get(id) ?? []).filter((peer) => peer.State === "ready" && !peer.CutOff);
+	if (peers.length === 0) return "";
+	return `does not reach ${peers.slice(0, MAX_NAMED).map((peer) => peer.Name).join(", ")}${peers.length > MAX_NAMED ? " and others" : ""}`;
+}
+function problems(store, now) {
+	const found = nodeProblems(store, now);
 	const waiting = [];
 	for (const service of store.Services.values()) {
 		const problem = serviceProblem(service, store.summary(service.ID), now);
@@ -1610,10 +1617,15 @@ function nodeProblem(store, node, now, slots) {
 		const largest = node.DiskWarning ? ` (${node.DiskWarning})` : "";
 		if (node.FullDisk) return `has a full disk${largest}`;
 		if (node.Role === "manager" && !node.Reachable) return "cannot be reached by the other managers";
-		return [largest && `has an almost full disk${largest}`, node.Warning && `reports: ${node.Warning}`].filter(Boolean).join("; ");
+		return [
+			reachProblem(store, node),
+			largest && `has an almost full disk${largest}`,
+			node.Warning && `reports: ${node.Warning}`
+		].filter(Boolean).join("; ");
 	}
 	if (node.State === "unknown") return `has not reported its state for ${age}`;
-	const moved = [...store.tasksOn(node.ID).values()].filter((t) => !wanted(t) && t.Slot && runningSlots(store, t.Service ?? "", slots).has(t.Slot)).length;
+	const replaced = [...store.tasksOn(node.ID).values()].filter((t) => !wanted(t) && (!ended(t) || t.State === "orphaned")).filter((t) => t.Slot && runningSlots(store, t.Service ?? "", slots).has(t.Slot));
+	const moved = new Set(replaced.map((t) => `${t.Service} ${t.Slot}`)).size;
 	const rest = moved > 0 ? `; ${count(moved, "task")} now ${moved === 1 ? "runs" : "run"} on other nodes` : "";
 	return node.State === "disconnected" ? `has left the swarm ${age} ago${rest}` : `has not answered for ${age}${rest}`;
 }
@@ -1629,6 +1641,1436 @@ function FirstService() {
 		a("p", { children: "A service runs a container on one or more nodes. Create one with:" }),
 		a(Copy, { text: "skep service create --name web --replicas 3 --publish 8080:80 nginx" })
 	] });
+}
+// src/parts/mark.tsx
+var SHAPES = {
+	running: a("circle", {
+		cx: "8",
+		cy: "8",
+		r: "4.5"
+	}),
+	starting: a($, { children: [a("circle", {
+		cx: "8",
+		cy: "8",
+		r: "3.750",
+		class: "line"
+	}), a("path", { d: "M4 8h8a4 4 0 0 1-8 0z" })] }),
+	waiting: a("circle", {
+		cx: "8",
+		cy: "8",
+		r: "3.750",
+		class: "line"
+	}),
+	failed: a("path", { d: "M8 2.500 14 13H2z" }),
+	lost: a("path", {
+		d: "M4 4l8 8M12 4l-8 8",
+		class: "line"
+	}),
+	done: a("path", {
+		d: "M3.500 8.500l3 3 6-7",
+		class: "line"
+	}),
+	off: a("path", {
+		d: "M4.500 8h7",
+		class: "line"
+	})
+};
+function Mark({ kind, label = WORDS[kind] }) {
+	const spoken = label ? {
+		role: "img",
+		"aria-label": label
+	} : { "aria-hidden": true };
+	return a("svg", {
+		class: `mark ${kind}`,
+		viewBox: "0 0 16 16",
+		width: "16",
+		height: "16",
+		...spoken,
+		children: [label && a("title", { children: label }), SHAPES[kind]]
+	});
+}
+// src/parts/problems.tsx
+var MAX_PROBLEMS = 4;
+function Problems({ find }) {
+	const version = useStore("Services", "Tasks", "Nodes");
+	const now = useNow();
+	const found = useThrottled(() => find(store, now), version, [Math.floor(now)]);
+	return found.length === 0 ? null : a("section", {
+		class: "problems",
+		"aria-label": "Problems",
+		children: a(ProblemLines, { list: found })
+	});
+}
+function ProblemLines({ list }) {
+	const next = list[MAX_PROBLEMS];
+	return a("ul", {
+		class: "lines",
+		children: [list.slice(0, MAX_PROBLEMS).map((p) => a(Line, { problem: p }, p.subject.node?.ID ?? p.subject.service?.ID)), next && a("li", { children: a("a", {
+			class: "rest",
+			href: next.subject.node ? href("nodes") : `${href("services")}?q=state:bad`,
+			children: [list.length - MAX_PROBLEMS, " more"]
+		}) })]
+	});
+}
+function Line({ problem }) {
+	const { node, service } = problem.subject;
+	const target = node ? href("nodes", node.Name) : href("services", service?.Name ?? "");
+	return a("li", { children: [a(Mark, { kind: problem.kind }), a("span", {
+		class: "sentence",
+		children: [
+			a("a", {
+				href: target,
+				children: a("b", { children: node?.Name ?? service?.Name })
+			}),
+			node ? " " : ": ",
+			problem.text,
+			service && a("span", {
+				class: "links",
+				children: [a("a", {
+					href: `${target}?tab=why`,
+					children: "why"
+				}), a("a", {
+					href: `${target}?tab=logs`,
+					children: "logs"
+				})]
+			})
+		]
+	})] });
+}
+// src/core/polled.ts
+var MIN_PAUSE = 2e3;
+var MAX_PAUSE = 3e4;
+var PER_SERVICE = 30;
+var PER_TASK = 3;
+var sources = new Map();
+function load(path, source) {
+	clearTimeout(source.timer);
+	source.abort?.abort();
+	const { signal } = source.abort = new AbortController();
+	const wait = () => {
+		const bySize = source.reader.isSmall ? 0 : Math.max(store.Services.size * PER_SERVICE, store.Tasks.size * PER_TASK);
+		const pause = Math.min(MAX_PAUSE, Math.max(source.reader.pause, bySize));
+		source.timer = window.setTimeout(() => document.hidden ? wait() : load(path, source), pause);
+	};
+	const show = (state) => {
+		if (signal.aborted) return;
+		source.state = state;
+		for (const draw of source.observers) draw();
+		wait();
+	};
+	if (!pageKey()) return wait();
+	source.reader.read(path, signal).then((value) => show({ value }), (cause) => show({
+		value: source.state.value,
+		error: String(cause.message ?? cause)
+	}));
+}
+function refresh() {
+	for (const [path, source] of sources) load(path, source);
+}
+function usePolled(path, reader = {
+	read: get,
+	pause: MIN_PAUSE
+}) {
+	const [, draw] = s(0);
+	y(() => {
+		if (!path) return;
+		const known = sources.get(path);
+		const source = known ?? {
+			reader,
+			state: {},
+			observers: new Set(),
+			timer: 0
+		};
+		const observer = () => draw((n) => n + 1);
+		source.observers.add(observer);
+		sources.set(path, source);
+		if (known) observer();
+		else load(path, source);
+		return () => {
+			source.observers.delete(observer);
+			setTimeout(() => {
+				if (source.observers.size > 0 || sources.get(path) !== source) return;
+				clearTimeout(source.timer);
+				source.abort?.abort();
+				sources.delete(path);
+			}, MIN_PAUSE);
+		};
+	}, [path]);
+	return sources.get(path ?? "")?.state ?? {};
+}
+// src/actions/spec.ts
+function at(value, ...path) {
+	let found = value;
+	for (const name of path) found = found && typeof found === "object" ? found[name] : void 0;
+	return found;
+}
+function text(value) {
+	return value === void 0 || value === null ? "" : String(value);
+}
+function put(value, path, next) {
+	const [name = "", ...rest] = path;
+	const inner = value[name];
+	const object = inner && typeof inner === "object" ? inner : {};
+	return {
+		...value,
+		[name]: rest.length > 0 ? put(object, rest, next) : next
+	};
+}
+function scaled(spec, count) {
+	return put(spec, [
+		"Mode",
+		"Replicated",
+		"Replicas"
+	], count);
+}
+function image(spec) {
+	return text(at(spec, "TaskTemplate", "ContainerSpec", "Image"));
+}
+function withImage(spec, name) {
+	const changed = put(spec, [
+		"TaskTemplate",
+		"ContainerSpec",
+		"Image"
+	], name);
+	const placement = at(changed, "TaskTemplate", "Placement");
+	if (at(placement, "Platforms") === void 0) return changed;
+	const { Platforms: _, ...rest } = placement;
+	return put(changed, ["TaskTemplate", "Placement"], rest);
+}
+function restarted(spec) {
+	return put(spec, ["TaskTemplate", "ForceUpdate"], Number(at(spec, "TaskTemplate", "ForceUpdate") ?? 0) + 1);
+}
+function withLabel(spec, name, value) {
+	const { [name]: _, ...others } = spec["Labels"] ?? {};
+	return {
+		...spec,
+		Labels: value ? {
+			...others,
+			[name]: value
+		} : others
+	};
+}
+function shortImage(name) {
+	return name.replace(/@sha256:[0-9a-f]+$/, "");
+}
+function tagged(name) {
+	const last = name.slice(name.lastIndexOf("/") + 1);
+	return /[:@]/.test(last) ? name : `${name}:latest`;
+}
+// src/service/full.ts
+var PAUSE = "skep.schedule.pause";
+var MAINTENANCE = "skep.host.pause";
+var FILE_LABELS = {
+	Secrets: [
+		"skep.backup.secret",
+		"skep.host.certificate",
+		"skep.host.auth"
+	],
+	Configs: [MAINTENANCE]
+};
+var TARGETS = {
+	cpu: "CPU",
+	memory: "memory",
+	connections: "connections",
+	accepts: "new connections per second",
+	each: "value"
+};
+var nameOf = (service) => text(service.Spec["Name"]);
+function label(service, name) {
+	return text(at(service?.Spec, "Labels", name)).trim();
+}
+function labelUsers(services, table) {
+	const found = new Map();
+	for (const service of services) for (const key of FILE_LABELS[table]) {
+		const name = label(service, key);
+		if (name) found.set(name, [...found.get(name) ?? [], {
+			id: service.ID,
+			label: key
+		}]);
+	}
+	return found;
+}
+function hostsOf(service) {
+	return label(service, "skep.host").split(/[,\s]+/).filter(Boolean);
+}
+function isPaused(service) {
+	return /^(true|yes|on|1)$/i.test(label(service, PAUSE));
+}
+function nextRun(service, now) {
+	const next = service.Schedule?.NextRun;
+	const after = label(service, "skep.schedule.after");
+	if (next) return `next run in ${duration(seconds(next) - now)}`;
+	if (isPaused(service)) return "the schedule is paused";
+	return after ? `runs when all of these jobs have succeeded again: ${after}` : "no next run";
+}
+function scaleRange(service) {
+	const max = label(service, "skep.scale.max");
+	return max && `${label(service, "skep.scale.min") || 1} to ${max} tasks`;
+}
+function scaleTargets(service) {
+	return Object.entries(TARGETS).map(([key, word]) => [word, label(service, `skep.scale.${key}`)]).filter(([, value]) => value).map(([word, value]) => `${word} ${value}${value?.endsWith("%") ? " of its reservation or limit" : ""}`).join(", ");
+}
+var isWatching = (service) => label(service, "skep.scale.mode") === "watch";
+function ending(service, now) {
+	const end = seconds(label(service, "skep.expires"));
+	if (!end) return "";
+	return end > now ? `ends in ${duration(end - now)}` : "ends within minutes";
+}
+function traits(service, now) {
+	const range = scaleRange(service);
+	return [
+		label(service, "skep.host.pause") && "in maintenance",
+		service.Scale?.Asleep ? "sleeps" : "",
+		range && `${isWatching(service) ? "would scale" : "scales"} from ${range}`,
+		service.Schedule ? nextRun(service, now) : "",
+		ending(service, now)
+	].filter(Boolean);
+}
+// src/hosts/link.tsx
+function HostLink({ address, plain }) {
+	if (!/^[a-z0-9.-]+(\/[\w./~%-]*)?$/i.test(address)) return a($, { children: address });
+	return a("a", {
+		href: `${plain ? "http" : "https"}://${address}`,
+		target: "_blank",
+		rel: "noreferrer",
+		children: address
+	});
+}
+// src/volumes/model.ts
+var volumeTitle = (volume) => volume.Directory?.replace(/^.{12,}((\/[^/]+){2})$/, "…$1") ?? volume.Name;
+function backupState(backup, now) {
+	if (!backup) return {
+		kind: "waiting",
+		text: "none"
+	};
+	const age = backup.Last && `${duration(now - seconds(backup.Last.Time))} ago`;
+	if (backup.Failure) return {
+		kind: "failed",
+		text: `failed, ${age ? `the last good one was ${age}` : "there is none yet"}`
+	};
+	if (backup.IsOverdue) return {
+		kind: "failed",
+		text: `overdue, ${age ? `the last one was ${age}` : "there is none yet"}`
+	};
+	if (!age) return {
+		kind: "waiting",
+		text: backup.StartedAt ? "the first one is running" : "none yet"
+	};
+	if (backup.Warning) return {
+		kind: "waiting",
+		text: `${age}, with a warning`
+	};
+	return {
+		kind: "running",
+		text: backup.IsUnchanged ? `${age}, unchanged since` : age
+	};
+}
+function checkState({ Check }, now) {
+	if (!Check) return {
+		kind: "off",
+		text: "none"
+	};
+	const [age, all] = [duration(now - seconds(Check.Time)), count(Check.Backups, "backup")];
+	return Check.Damaged > 0 ? {
+		kind: "failed",
+		text: `${age} ago: ${Check.Damaged} of ${all} damaged`
+	} : {
+		kind: "running",
+		text: `${age} ago: no damage in ${all}`
+	};
+}
+function standbyState(standby, node, now) {
+	const on = `on ${node(standby.Node)}`;
+	if (standby.State === "current") return standby.Error ? {
+		kind: "failed",
+		text: `${on} is not being updated`
+	} : {
+		kind: "running",
+		text: `${on} is up to date`
+	};
+	if (standby.State === "outdated") return {
+		kind: standby.Error ? "failed" : "waiting",
+		text: `${on} has been out of date for ${duration(now - seconds(standby.Since))}`
+	};
+	return standby.Error ? {
+		kind: "failed",
+		text: `${on} does not take over`
+	} : {
+		kind: "starting",
+		text: `${on} is taking over`
+	};
+}
+function recordsOf(services) {
+	const found = new Map();
+	for (const service of services) {
+		const named = (at(service.Spec, "TaskTemplate", "ContainerSpec", "Mounts") ?? []).filter((m) => at(m, "Type") === "volume" && at(m, "Source")).map((m) => text(at(m, "Source")));
+		const saved = label(service, "skep.backup.dump") ? [] : Object.keys(service.Backup?.Volumes ?? {});
+		for (const Name of new Set([...named.filter((name) => saved.length === 0 || !name.includes("{{")), ...saved])) found.set(Name, {
+			Name,
+			NodeID: "",
+			Services: [...found.get(Name)?.Services ?? [], nameOf(service)]
+		});
+	}
+	return [...found.values()];
+}
+function volumesOf(records, services, nodes, now) {
+	const byName = new Map(services.map((s) => [nameOf(s), s]));
+	return records.map((record) => {
+		const users = record.Services.flatMap((name) => byName.get(name) ?? []);
+		const files = users.find((s) => s.Backup?.Volumes[record.Name] && !label(s, "skep.backup.dump"));
+		const dump = files ? void 0 : users.find((s) => s.Backup && label(s, "skep.backup.dump"));
+		const dumps = Object.values(dump?.Backup?.Volumes ?? {});
+		const owner = files ?? dump ?? users.find((s) => s.Backup);
+		const parts = {
+			backup: files?.Backup?.Volumes[record.Name] ?? dumps.find((one) => backupState(one, now).kind !== "running") ?? dumps[0] ?? (owner && {}),
+			nextBackup: owner?.Backup?.NextRun,
+			schedule: owner && {
+				name: dump ? `${nameOf(dump)}.dump` : record.Name,
+				to: label(owner, "skep.backup.to"),
+				keep: label(owner, "skep.backup.keep")
+			},
+			isDump: !!dump,
+			standby: users.flatMap((s) => s.Standbys ?? []).find((s) => s.Volumes.includes(record.Name)),
+			move: users.map((s) => s.VolumeMove).find((m) => m?.Volumes.includes(record.Name) && !hasEnded(m))
+		};
+		return {
+			...record,
+			...parts,
+			...condition(record, parts.backup, parts.standby, nodes, now)
+		};
+	});
+}
+function condition(record, backup, standby, nodes, now) {
+	if (record.Services.length === 0) return {
+		kind: "off",
+		text: "no service uses it"
+	};
+	const holder = nodes.get(record.NodeID);
+	if (record.NodeID && holder?.State !== "ready") return {
+		kind: "lost",
+		text: holder ? `its node ${holder.Name} is ${holder.State}` : "its node was removed"
+	};
+	if (record.Missing) return {
+		kind: "failed",
+		text: `its files are missing on ${holder?.Name}`
+	};
+	const saved = backupState(backup, now);
+	const copy = standby && standbyState(standby, (id) => nodes.get(id)?.Name ?? "a removed node", now);
+	const states = [{
+		kind: saved.kind,
+		text: backup ? `backup: ${saved.text}` : "no backup"
+	}, ...copy ? [{
+		kind: copy.kind,
+		text: `the standby ${copy.text}`
+	}] : []];
+	return states.find((s) => s.kind === "failed") ?? states.find((s) => s.kind !== "running") ?? {
+		kind: "running",
+		text: ""
+	};
+}
+var hasEnded = (move) => move.Step === "done" || move.Step === "cancelled";
+function step(move, node) {
+	const [from, to, volumes] = [
+		node(move.From),
+		node(move.To),
+		move.Volumes.join(", ")
+	];
+	const service = move.Service ?? "The service";
+	if (move.Step === "cancelled") return move.IsRestore ? `Nothing was restored: ${move.Error}` : `${volumes} did not move: ${move.Error}. The files stay on ${from}.`;
+	if (move.Step === "done") return move.IsRestore ? `${volumes}: restored on ${to}. Replaced files are kept for a day.` : `${volumes}: moved to ${to}. ${from} keeps its files for a day.`;
+	return ({
+		copying: `Copying ${move.Size ? `${bytes(move.Size)}${typeof move.Sent === "number" ? ` (${Math.min(100, Math.floor(move.Sent * 100 / move.Size))} %)` : ""}` : volumes} to ${to}.`,
+		preparing: move.IsRestore ? "Replacing the files." : "Copying the latest changes.",
+		stopping: `${service} is being stopped.`,
+		"last-pass": move.IsRestore ? "Replacing the files." : `Copying the last changes. ${service} is stopped.`,
+		switched: `${service} starts on ${to}.`
+	}[move.Step] ?? move.Step) + (move.Error ? ` Trying again after an error: ${move.Error}` : "");
+}
+// src/service/traits.tsx
+var MAX_HOSTS = 3;
+var indexes = new WeakMap();
+var useServices = () => usePolled("/services");
+var useService = (id) => usePolled(`/services/${id}`, {
+	read: get,
+	pause: 2e3,
+	isSmall: true
+}).value;
+var nodeName = (id) => store.Nodes.get(id)?.Name ?? "a removed node";
+function ListedTraits({ id, fallback }) {
+	const all = useServices().value;
+	if (all && !indexes.has(all)) indexes.set(all, new Map(all.map((s) => [s.ID, s])));
+	return a(Traits, {
+		service: all && indexes.get(all)?.get(id),
+		fallback
+	});
+}
+function Traits({ service, fallback }) {
+	if (!service) return a($, { children: fallback });
+	const hosts = hostsOf(service);
+	const worst = [Object.values(service.Backup?.Volumes ?? {}).map((backup) => ({
+		...backupState(backup, now()),
+		of: "backup:"
+	})), (service.Standbys ?? []).map((standby) => ({
+		...standbyState(standby, nodeName, now()),
+		of: "standby"
+	}))].flatMap((all) => all.find((state) => state.kind !== "running") ?? all[0] ?? []);
+	const note = (state) => a("span", {
+		class: state.kind === "running" ? void 0 : state.kind,
+		children: [
+			state.of,
+			" ",
+			state.text.replace(" is up to date", "")
+		]
+	});
+	const parts = [
+		...worst.filter((state) => state.kind !== "running").map(note),
+		...hosts.slice(0, MAX_HOSTS).map((host) => a(HostLink, { address: host })),
+		...hosts.length > MAX_HOSTS ? [a("a", {
+			href: href("hosts"),
+			children: [hosts.length - MAX_HOSTS, " more"]
+		})] : [],
+		...traits(service, now()),
+		...worst.filter((state) => state.kind === "running").map(note)
+	];
+	if (parts.length === 0) return a($, { children: fallback });
+	return a("span", {
+		class: "soft",
+		children: parts.map((part, i) => a("span", { children: [i > 0 && " · ", part] }, i))
+	});
+}
+function PreviewNote({ services }) {
+	const ids = new Set(services.map((s) => s.ID));
+	const own = (useServices().value ?? []).filter((s) => ids.has(s.ID));
+	const end = own.map((s) => ending(s, now())).find(Boolean);
+	const [host] = own.flatMap(hostsOf);
+	return end ? a("span", {
+		class: "soft",
+		children: [
+			"preview",
+			host && a($, { children: [" at ", a(HostLink, { address: host })] }),
+			", ",
+			end
+		]
+	}) : null;
+}
+function ScaleNote({ id }) {
+	const service = useService(id);
+	if (!service || !scaleRange(service) || isWatching(service)) return null;
+	return a("p", {
+		class: "waiting",
+		role: "note",
+		children: [
+			"Autoscaling keeps this service at ",
+			scaleRange(service),
+			", so the load determines the number. To change the range, set the labels skep.scale.min and skep.scale.max."
+		]
+	});
+}
+// src/hosts/model.ts
+var addressOf = (host) => host.Host + (host.Path && host.Path !== "/" ? host.Path : "");
+function certificate(host, entry, now) {
+	if (host.ExpiresAt) {
+		const left = seconds(host.ExpiresAt) - now;
+		const renewal = seconds(host.RenewsAt) - now;
+		if (left <= 0) return {
+			kind: "failed",
+			text: "expired",
+			valid: false
+		};
+		const kind = host.Error ? "waiting" : "running";
+		if (host.OwnCertificate) return {
+			kind,
+			text: `own, expires in ${duration(left)}`,
+			valid: true
+		};
+		return {
+			kind,
+			text: renewal > 0 ? `valid, renews in ${duration(renewal)}` : `valid for ${duration(left)}, is being renewed`,
+			valid: true
+		};
+	}
+	if (host.OwnCertificate) return {
+		kind: "failed",
+		text: "own, cannot be read",
+		valid: false
+	};
+	if (!entry.CA) return {
+		kind: "waiting",
+		text: "waits for a certificate authority",
+		valid: false
+	};
+	return host.Error || entry.Error ? {
+		kind: "failed",
+		text: "waits after an error",
+		valid: false
+	} : {
+		kind: "starting",
+		text: "requested",
+		valid: false
+	};
+}
+function entryProblems(entry, now) {
+	if (entry.Hosts.length === 0) return [];
+	const notes = entry.Hosts.flatMap((host) => host.Warnings ?? []);
+	if (!entry.CA && entry.Hosts.some((host) => !host.OwnCertificate)) notes.push("To get certificates from Let's Encrypt and accept its terms of service: skep entry set --email ADDRESS");
+	if (entry.Error) notes.push(`${entry.CA}: ${entry.Error}`);
+	for (const host of entry.Hosts) {
+		const wait = seconds(host.NextAttempt) - now;
+		if (host.Error) notes.push(`${host.Wildcard || host.Host}: ${host.Error}${wait > 0 ? ` (next attempt in ${duration(wait)})` : ""}`);
+	}
+	if (entry.Nodes.length === 0 && entry.NodeConstraints?.length) notes.push(`No node accepts requests: none has ${entry.NodeConstraints.join(", ")}`);
+	for (const node of entry.Nodes) if (node.Error) notes.push(`${node.Hostname}: ${node.Error}`);
+	return [...new Set(notes)];
+}
+function obstacle(host, entry, service, now) {
+	if (entry.Nodes.every((node) => node.Error)) return "no node accepts requests";
+	if (service.maintenance) return "in maintenance";
+	if (host.Tasks === 0 && !service.asleep && !host.RedirectsTo) return "no task runs";
+	if (host.Failing) return "answers with errors";
+	return service.plain || certificate(host, entry, now).valid ? "" : "no valid certificate";
+}
+var hostOf = (address) => address.replace(/\/.*/, "");
+var isError = (request) => request.Status >= 500;
+function byAddress(requests, addresses) {
+	const found = new Map();
+	for (const request of requests) {
+		const segments = request.Path.split("/");
+		const paths = segments.map((_, i) => segments.slice(0, segments.length - i).join("/"));
+		const address = [request.Host, request.Host.replace(/^[^.]*/, "*")].flatMap((host) => paths.map((path) => host + path)).find((one) => addresses.has(one)) ?? request.Host;
+		if (!found.has(address)) found.set(address, []);
+		found.get(address)?.push(request);
+	}
+	return found;
+}
+// src/hosts/rows.ts
+function rowsOf(services, entry) {
+	const byName = new Map(services.map((s) => [nameOf(s), s]));
+	const stateOf = (s) => ({
+		asleep: !!s?.Scale?.Asleep,
+		maintenance: !!label(s, MAINTENANCE),
+		plain: label(s, "skep.host.plain") === "allow",
+		logs: label(s, "skep.host.log")
+	});
+	if (entry) return entry.Hosts.map((host) => {
+		const state = stateOf(byName.get(host.Service));
+		const found = certificate(host, entry, now());
+		const text = obstacle(host, entry, state, now());
+		const kind = state.maintenance ? "waiting" : text && (found.valid || host.Tasks === 0 && !state.asleep) ? "failed" : found.kind;
+		return {
+			address: addressOf(host),
+			service: host.Service,
+			kind,
+			obstacle: text,
+			...state,
+			host,
+			certificate: found
+		};
+	});
+	return services.flatMap((s) => hostsOf(s).map((address) => {
+		const state = stateOf(s);
+		const text = state.maintenance ? "in maintenance" : !state.asleep && store.summary(s.ID).running === 0 ? "no task runs" : "";
+		return {
+			address,
+			service: nameOf(s),
+			kind: state.maintenance ? "waiting" : text ? "failed" : "off",
+			obstacle: text,
+			...state
+		};
+	}));
+}
+function useHosts() {
+	const services = useServices();
+	const entry = usePolled(isAdmin() ? "/skep/v1/entry" : void 0);
+	return {
+		value: A(() => services.value && (entry.value || !isAdmin()) ? rowsOf(services.value, entry.value) : void 0, [services.value, entry.value]),
+		error: entry.error ?? services.error ?? "",
+		entry: entry.value
+	};
+}
+var hostHref = (r) => href("hosts", ...r.address.split("/"));
+var isOnlyPlain = (r) => r.plain && r.certificate?.valid === false;
+// src/volumes/rows.ts
+function useVolumes() {
+	const version = useStore("Nodes");
+	const services = useServices();
+	const records = usePolled(isAdmin() ? "/skep/v1/swarm-volumes" : void 0);
+	return {
+		value: A(() => {
+			const known = isAdmin() ? records.value : services.value && recordsOf(services.value);
+			return known && services.value && volumesOf(known, services.value, store.Nodes, now());
+		}, [
+			services.value,
+			records.value,
+			version
+		]),
+		error: records.error ?? services.error ?? ""
+	};
+}
+var useProtection = () => usePolled("/skep/v1/recovery", {
+	read: get,
+	pause: 2e3,
+	isSmall: true
+});
+// src/core/filter.ts
+function parseFilter(text) {
+	const terms = [];
+	for (const [whole] of text.toLowerCase().matchAll(/(?:[^\s"]|"[^"]*"?)+/g)) {
+		const not = whole.startsWith("-") && whole.length > 1;
+		const word = (not ? whole.slice(1) : whole).replaceAll("\"", "");
+		const at = word.search(/[:=]/);
+		if (at > 0 && at === word.length - 1) continue;
+		terms.push(at > 0 ? {
+			not,
+			field: word.slice(0, at),
+			value: word.slice(at + 1)
+		} : {
+			not,
+			field: "",
+			value: word
+		});
+	}
+	return terms;
+}
+function holds(term, fields) {
+	const has = (value) => typeof value === "string" ? value.toLowerCase().includes(term.value) : value.some((v) => v.toLowerCase().includes(term.value));
+	if (!term.field) return Object.values(fields).some(has);
+	const field = fields[term.field];
+	if (field === void 0) return Object.values(fields).some((v) => [v].flat().some((t) => t.toLowerCase().includes(`${term.field}:${term.value}`)));
+	return has(field);
+}
+function matches(terms, fields) {
+	if (terms.length === 0) return true;
+	const all = fields();
+	return terms.every((term) => holds(term, all) !== term.not);
+}
+function compare(a, b) {
+	if (typeof a === "number" && typeof b === "number") return a - b;
+	return COLLATOR.compare(String(a), String(b));
+}
+var COLLATOR = new Intl.Collator("en", { numeric: true });
+// src/home/model.ts
+var bySeverity = (a, b) => SEVERITY.indexOf(a.kind) - SEVERITY.indexOf(b.kind);
+var DEPLOY_KINDS = {
+	running: "starting",
+	reverting: "failed",
+	failed: "failed"
+};
+function risks(volumes, services) {
+	const paths = new Set([...services].flatMap((s) => s.HostPaths ?? []));
+	return [...volumes.filter((v) => bad(v.kind)).map((v) => ({
+		kind: v.kind,
+		name: volumeTitle(v),
+		volume: v.Name,
+		text: v.text
+	})), ...[...paths].map((name) => ({
+		kind: "waiting",
+		name,
+		text: "a bind mount, without backup or standby"
+	}))].sort(bySeverity);
+}
+function applications(store, { hosts = [], volumes = [], stacks = [] }, now) {
+	const deploys = new Map(stacks.map((stack) => [stack.Name, stack]));
+	const [byKey, byService] = [new Map(), new Map()];
+	for (const service of store.Services.values()) {
+		const key = service.Stack ? `stack ${service.Stack}` : service.ID;
+		const application = byKey.get(key) ?? {
+			name: service.Stack ?? service.Name,
+			isStack: !!service.Stack,
+			kind: "off",
+			services: [],
+			running: 0,
+			target: 0,
+			problems: [],
+			hosts: [],
+			ports: [],
+			deploys: deploys.get(service.Stack ?? ""),
+			volumes: [],
+			risks: []
+		};
+		application.services.push(service);
+		byKey.set(key, application);
+		byService.set(service.Name, application);
+	}
+	for (const host of hosts) byService.get(host.service)?.hosts.push(host);
+	for (const volume of volumes) for (const user of new Set(volume.Services.map((name) => byService.get(name)))) user?.volumes.push(volume);
+	const all = [...byKey.values()];
+	for (const application of all) complete(application, store, now);
+	const rank = (a) => bad(a.kind) ? SEVERITY.indexOf(a.kind) : SEVERITY.length + (a.risks.length > 0 ? 0 : 1);
+	return all.sort((a, b) => rank(a) - rank(b) || Number(b.isStack) - Number(a.isStack) || compare(a.name, b.name));
+}
+function complete(application, store, now) {
+	const kinds = [DEPLOY_KINDS[application.deploys?.Latest?.State ?? ""] ?? "off"];
+	for (const service of application.services) {
+		const summary = store.summary(service.ID);
+		const problem = serviceProblem(service, summary, now);
+		if (problem) application.problems.push(problem);
+		kinds.push(bad(summary.kind) && !problem ? "starting" : summary.kind);
+		application.ports.push(...(service.Ports ?? []).filter((port) => port.includes(":")).map((port) => port.replace(/:\d+(\/tcp)?/, "")));
+		if (service.Mode?.endsWith("job")) continue;
+		application.running += summary.running;
+		application.target += summary.target;
+	}
+	application.problems.sort(bySeverity);
+	application.risks = risks(application.volumes, application.services);
+	kinds.push(...application.hosts.filter((host) => host.obstacle).map((host) => bad(host.kind) ? host.kind : "waiting"));
+	kinds.push(...application.risks.map((risk) => risk.kind).filter((kind) => kind !== "waiting"));
+	application.kind = SEVERITY.find((kind) => kinds.includes(kind)) ?? "off";
+}
+function outcome({ State, Restores }) {
+	const words = {
+		running: "in progress",
+		reverting: "failed, rolling back",
+		failed: "failed",
+		succeeded: Restores ? `rolled back to ${Restores}` : "succeeded"
+	};
+	return {
+		kind: DEPLOY_KINDS[State] ?? (State ? "running" : "off"),
+		text: words[State] ?? "changed"
+	};
+}
+function safety(volumes, now) {
+	const age = duration(now - Math.min(...volumes.map((v) => v.backup?.IsUnchanged ? now : seconds(v.backup?.Last?.Time))));
+	const standbys = volumes.filter((v) => v.standby).length;
+	const copies = standbys === 0 ? "no standby" : standbys === volumes.length ? "standby up to date" : `${standbys} with a standby`;
+	return `${count(volumes.length, "volume")}, backed up ${age} ago, ${copies}`;
+}
+// src/home/answers.tsx
+var MAX_FINDINGS = 2;
+var useFailures = () => usePolled("/skep/v1/swarm/failures");
+function Answers() {
+	return a($, { children: [
+		a(Reachable, {}),
+		a(Safe, {}),
+		a(Needed, {})
+	] });
+}
+function Card({ question, error, answer }) {
+	let content = a("p", {
+		class: "faint",
+		children: "Checking…"
+	});
+	if (error) content = a("p", {
+		title: error,
+		children: [
+			a(Mark, {
+				kind: "lost",
+				label: ""
+			}),
+			" Unknown: ",
+			error
+		]
+	});
+	else if (answer) content = a($, { children: [a("p", { children: [
+		a(Mark, {
+			kind: answer.kind,
+			label: ""
+		}),
+		" ",
+		a("a", {
+			href: answer.link,
+			children: a("b", { children: answer.text })
+		})
+	] }), answer.findings?.slice(0, MAX_FINDINGS).map((f, i) => a("p", {
+		class: "soft finding",
+		children: [
+			a("a", {
+				href: f.link,
+				children: f.name
+			}),
+			": ",
+			f.text
+		]
+	}, i))] });
+	return a("section", {
+		"aria-label": question,
+		children: [a("h2", { children: question }), content]
+	});
+}
+function Reachable() {
+	const { value: hosts, error, entry } = useHosts();
+	const down = useThrottled(() => [...store.Services.values()].filter((s) => {
+		const summary = store.summary(s.ID);
+		return !s.Mode?.endsWith("job") && summary.running === 0 && summary.target > 0;
+	}), useStore("Services", "Tasks"), []);
+	const blocked = (hosts ?? []).filter((h) => h.obstacle).sort((a, b) => SEVERITY.indexOf(a.kind) - SEVERITY.indexOf(b.kind));
+	const findings = [...blocked.map((h) => ({
+		name: h.address,
+		link: hostHref(h),
+		text: h.obstacle
+	})), ...down.map((s) => ({
+		name: s.Name,
+		link: href("services", s.Name),
+		text: "no task runs"
+	}))];
+	const parts = [blocked.length > 0 && count(blocked.length, "host name"), down.length > 0 && count(down.length, "service")].filter(Boolean);
+	let good = "Yes: all services that should run have a task";
+	if (hosts?.length) good = entry ? `Yes: all services, and ${count(hosts.length, "host name")}` : "All services run; only admins see certificates";
+	const answer = {
+		kind: parts.length > 0 ? "failed" : "running",
+		text: parts.length > 0 ? `No: ${parts.join(" and ")} ${findings.length === 1 ? "is" : "are"} unreachable` : good,
+		link: href(blocked.length > 0 ? "hosts" : "services"),
+		findings
+	};
+	return a(Card, {
+		question: "Is everything reachable?",
+		error,
+		answer: hosts && answer
+	});
+}
+function Safe() {
+	const { value, error } = useVolumes();
+	const protection = useProtection();
+	const used = (value ?? []).filter((v) => v.Services.length > 0);
+	const found = risks(used, store.Services.values());
+	const volumes = found.filter((risk) => risk.volume).length;
+	const paths = found.length - volumes;
+	const failure = protection.value?.Error;
+	const all = count(used.length, "volume");
+	const parts = [volumes > 0 && `${volumes} of ${all}`, paths > 0 && count(paths, "bind mount")].filter(Boolean);
+	let text = used.length > 0 ? `Yes: ${all} with a current backup` : "No volume of the swarm is in use";
+	if (failure) text = "No: the backup of the stacks has failed";
+	if (found.length > 0) text = `No: ${parts.join(" and ")} ${found.length === 1 ? "needs" : "need"} attention`;
+	const answer = {
+		kind: failure ? "failed" : found[0]?.kind ?? (used.length > 0 ? "running" : "off"),
+		text,
+		link: href("volumes"),
+		findings: failure ? [{
+			name: "Backup of the stacks",
+			link: href("volumes"),
+			text: failure
+		}] : []
+	};
+	return a(Card, {
+		question: "Is the data safe?",
+		error: error || protection.error,
+		answer: value && protection.value && answer
+	});
+}
+function Needed() {
+	const { value, error } = useFailures();
+	const needed = (value?.Nodes ?? []).filter((n) => n.Problems.length > 0);
+	const names = needed.length > 3 ? count(needed.length, "host") : needed.map((n) => n.Hostname).join(", ");
+	const answer = {
+		kind: needed.length > 0 ? "waiting" : "running",
+		text: (names || "Any single host may fail") + (value?.Unchecked ? ` (${value.Unchecked} not checked)` : ""),
+		link: href("failures"),
+		findings: needed.map((n) => ({
+			name: n.Hostname,
+			link: href("nodes", n.Hostname),
+			text: n.Problems[0]?.Text ?? ""
+		}))
+	};
+	return a(Card, {
+		question: "Which host may not fail?",
+		error,
+		answer: value && answer
+	});
+}
+// src/home/applications.tsx
+var MAX_ROWS = 30;
+var MAX_ITEMS = 3;
+var COLUMNS = [
+	"Application",
+	"Addresses",
+	"Version",
+	"Last deploy",
+	"Data"
+];
+function useApplications() {
+	const version = useStore("Services", "Tasks");
+	const now = useNow();
+	const [hosts, volumes, stacks] = [
+		useHosts(),
+		useVolumes(),
+		usePolled("/skep/v1/stacks")
+	];
+	const sources = {
+		hosts: hosts.value,
+		volumes: volumes.error ? void 0 : volumes.value,
+		stacks: stacks.error ? void 0 : stacks.value
+	};
+	return {
+		all: useThrottled(() => applications(store, sources, now), version, [...Object.values(sources), Math.floor(now)]),
+		now,
+		hasData: !!sources.volumes,
+		error: stacks.error || volumes.error || hosts.error
+	};
+}
+function Applications() {
+	const { all, now, hasData, error } = useApplications();
+	return a("section", {
+		class: "applications",
+		children: [a("div", {
+			role: "table",
+			"aria-label": "Applications",
+			children: [a("div", {
+				role: "row",
+				class: "columns",
+				children: COLUMNS.map((title) => a("div", {
+					role: "columnheader",
+					children: title
+				}, title))
+			}), all.slice(0, MAX_ROWS).map((a$3) => a(Row, {
+				application: a$3,
+				now,
+				hasData,
+				error
+			}, `${a$3.isStack} ${a$3.name}`))]
+		}), a("p", {
+			class: "others",
+			children: [
+				all.length > MAX_ROWS && a("span", { children: [(all.length - MAX_ROWS).toLocaleString("en"), " more:"] }),
+				a("a", {
+					href: href("stacks"),
+					children: "All stacks"
+				}),
+				a("a", {
+					href: href("services"),
+					children: "All services"
+				}),
+				a("a", {
+					href: href("volumes"),
+					children: "Protection and volumes"
+				}),
+				isAdmin() && a("a", {
+					href: href("keys"),
+					children: "Keys of pipelines"
+				})
+			]
+		})]
+	});
+}
+function Row({ application: a$4, now, hasData, error }) {
+	const link = href(a$4.isStack ? "stacks" : "services", a$4.name);
+	const { Current, Latest, Errors = [] } = a$4.deploys ?? {};
+	const unknown = a("span", {
+		class: "faint",
+		title: error,
+		children: error ? "unknown" : "…"
+	});
+	const result = Latest && outcome(Latest);
+	return a("div", {
+		role: "row",
+		class: "application",
+		"aria-label": a$4.name,
+		children: [
+			a("div", {
+				role: "rowheader",
+				children: [a(Mark, { kind: a$4.kind }), a("div", { children: [
+					a("a", {
+						href: link,
+						children: a("b", { children: a$4.name })
+					}),
+					a("p", {
+						class: "faint",
+						children: [a$4.isStack ? count(a$4.services.length, "service") : "no stack", a$4.target > 0 && `, ${a$4.running} of ${count(a$4.target, "task")}`]
+					}),
+					a(PreviewNote, { services: a$4.services })
+				] })]
+			}),
+			a("div", {
+				role: "cell",
+				"data-title": "Addresses",
+				children: a("div", { children: a(Addresses, { application: a$4 }) })
+			}),
+			a("div", {
+				role: "cell",
+				"data-title": "Version",
+				children: !a$4.isStack ? a("div", { children: a$4.services[0]?.Image }) : !a$4.deploys ? unknown : !Current ? a("span", {
+					class: "faint",
+					children: "none yet"
+				}) : a("div", { children: [
+					a("a", {
+						href: `${link}?tab=history`,
+						children: ["version ", Current.Number]
+					}),
+					" ",
+					Current.Commit && a("p", {
+						class: "faint",
+						children: Current.Commit
+					})
+				] })
+			}),
+			a("div", {
+				role: "cell",
+				"data-title": "Last deploy",
+				children: !a$4.isStack ? a("span", {
+					class: "faint",
+					children: "–"
+				}) : !a$4.deploys ? unknown : Latest && result && a("div", { children: [
+					a("a", {
+						class: result.kind === "off" ? "soft" : result.kind,
+						href: `${link}?tab=${Latest.State ? "deploy" : "history"}`,
+						children: result.text
+					}),
+					" ",
+					a(Ago, { time: Latest.Time }),
+					Latest.Author && a("p", {
+						class: "faint",
+						children: ["by ", Latest.Author]
+					})
+				] })
+			}),
+			a("div", {
+				role: "cell",
+				"data-title": "Data",
+				children: hasData ? a("div", { children: a(Data, {
+					application: a$4,
+					now
+				}) }) : unknown
+			}),
+			(a$4.problems.length > 0 || Errors.length > 0) && a("div", {
+				role: "cell",
+				class: "findings",
+				children: [a$4.problems.length > 0 && a(ProblemLines, { list: a$4.problems }), Errors[0] && a("p", {
+					class: "lines",
+					children: [a(Mark, {
+						kind: "failed",
+						label: ""
+					}), a("span", { children: [
+						"The deploy failed: ",
+						Errors[0],
+						" ",
+						a("span", {
+							class: "links",
+							children: a("a", {
+								href: `${link}?tab=deploy`,
+								children: "steps"
+							})
+						})
+					] })]
+				})]
+			})
+		]
+	});
+}
+function Addresses({ application: { hosts, ports } }) {
+	if (hosts.length + ports.length === 0) return a("span", {
+		class: "faint",
+		children: "none"
+	});
+	return a($, { children: [
+		hosts.toSorted((a, b) => Number(!a.obstacle) - Number(!b.obstacle)).slice(0, MAX_ITEMS).map((h) => a("p", { children: [
+			a(HostLink, {
+				address: h.address,
+				plain: isOnlyPlain(h)
+			}),
+			" ",
+			h.obstacle && a("a", {
+				class: h.kind === "failed" ? "failed" : "waiting",
+				href: hostHref(h),
+				children: h.obstacle
+			})
+		] }, `${h.address} ${h.service}`)),
+		hosts.length > MAX_ITEMS && a("p", { children: a("a", {
+			href: href("hosts"),
+			children: [hosts.length - MAX_ITEMS, " more"]
+		}) }),
+		ports.length > 0 && a("p", {
+			class: "soft",
+			children: [
+				ports.length > 1 ? "ports" : "port",
+				" ",
+				ports.slice(0, MAX_ITEMS).join(", "),
+				" ",
+				ports.length > MAX_ITEMS && a("a", {
+					href: `${href("networks")}?tab=ports`,
+					children: [
+						"and ",
+						ports.length - MAX_ITEMS,
+						" more"
+					]
+				})
+			]
+		})
+	] });
+}
+function Data({ application: { volumes, risks }, now }) {
+	if (risks.length === 0) return volumes.length === 0 ? a("span", {
+		class: "faint",
+		children: "no volumes"
+	}) : a($, { children: [a("a", {
+		class: "running",
+		href: href("volumes"),
+		children: "safe"
+	}), a("p", {
+		class: "faint",
+		children: safety(volumes, now)
+	})] });
+	return a($, { children: [risks.slice(0, MAX_ITEMS).map((r) => a("p", { children: [
+		r.volume ? a("a", {
+			href: href("volumes", r.volume),
+			children: r.name
+		}) : r.name,
+		": ",
+		a("span", {
+			class: r.kind,
+			children: r.text
+		})
+	] }, r.volume ?? r.name)), risks.length > MAX_ITEMS && a("p", { children: a("a", {
+		href: href("volumes"),
+		children: [risks.length - MAX_ITEMS, " more"]
+	}) })] });
+}
+// src/core/events.ts
+var UPDATES = {
+	updating: ["starting", "update started"],
+	paused: ["failed", "update paused"],
+	completed: ["running", "updated"],
+	rollback_started: ["waiting", "rollback started"],
+	rollback_paused: ["failed", "rollback paused"],
+	rollback_completed: ["waiting", "rolled back"]
+};
+var imageName = (image) => image.replace(/@.*/, "").replace(/.*\//, "");
+var attributesOf = (event) => event.Actor?.Attributes ?? {};
+var timeOf = (event) => (event.timeNano ?? 0) / 1e9;
+function ofUpdate(a) {
+	if (a["rollback"]) return [
+		"failed",
+		a["rollback"],
+		""
+	];
+	const parts = [];
+	if (a["image.new"]) parts.push(imageName(a["image.new"]));
+	if (a["replicas.new"]) parts.push(`${a["replicas.old"]} → ${a["replicas.new"]} tasks${a["cause"] ? `: ${a["cause"]}` : ""}`);
+	const known = UPDATES[a["updatestate.new"] ?? ""];
+	if (known && parts.length === 0 && !a["client"]) return [
+		known[0],
+		known[1],
+		""
+	];
+	return [
+		"running",
+		parts.join(", ") || "settings changed",
+		a["image.new"] ? imageName(a["image.new"]) : a["replicas.new"] ? `${a["replicas.new"]} tasks` : "updated"
+	];
+}
+function ofFailover({ from, to, missing }) {
+	const text = `failover from ${from} to its standby on ${to}`;
+	return missing === "0s" ? [
+		"waiting",
+		`${text}, without a loss`,
+		"failover"
+	] : [
+		"failed",
+		`${text}: up to ${missing?.replace("s", " s")} of changes are lost`,
+		"failover"
+	];
+}
+function ofNode(a) {
+	const state = a["state.new"];
+	if (state) return [
+		state === "ready" ? "running" : "lost",
+		`is ${state}`,
+		state
+	];
+	if (a["network.new"]) return a["network.new"] === "ok" ? [
+		"running",
+		"is no longer cut off",
+		""
+	] : [
+		"lost",
+		"is cut off from most other nodes",
+		"cut off"
+	];
+	if (a["disk.new"]) return a["disk.new"] === "full" ? [
+		"failed",
+		"its disk is full",
+		"disk full"
+	] : [
+		"running",
+		"its disk has space again",
+		""
+	];
+	const next = a["availability.new"] ?? a["role.new"] ?? "changed";
+	return [
+		"running",
+		`is now ${next}`,
+		next
+	];
+}
+function words$1({ Type, Action }, a) {
+	const error = shortError(a["error"] ?? "");
+	switch (`${Type} ${Action}`) {
+		case "task fail":
+		case "task reject": return [
+			"failed",
+			`${a["name"]} failed${a["node"] ? ` on ${a["node"]}` : ""}: ${error}`,
+			""
+		];
+		case "volume backup_fail": return [
+			"failed",
+			`the backup of ${a["name"]} failed: ${error}`,
+			""
+		];
+		case "volume backup_overdue": return [
+			"failed",
+			`the last backup of ${a["name"]} is too old`,
+			""
+		];
+		case "stack deploy": return [
+			"running",
+			a["restores"] ? `rolled back to version ${a["restores"]}` : `deployed${a["commit"] ? ` commit ${a["commit"]}` : ""}`,
+			""
+		];
+		case "stack deploy_fail": return [
+			"failed",
+			`the deploy failed: ${error}`,
+			""
+		];
+		case "service create": return [
+			"running",
+			"created",
+			"created"
+		];
+		case "service update": return ofUpdate(a);
+		case "service failover": return ofFailover(a);
+		case "service other-files": return [
+			a["accepted"] === "true" ? "waiting" : "failed",
+			`started on ${a["to"]} without the files that ${a["from"]} had in ${a["volume"]}`,
+			"other files"
+		];
+		case "node update": return ofNode(a);
+		case "service remove":
+		case "node remove": return [
+			"off",
+			"removed",
+			""
+		];
+		default: return [
+			"off",
+			Action,
+			""
+		];
+	}
+}
+function happening(event) {
+	const a = attributesOf(event);
+	const [kind, text, mark] = words$1(event, a);
+	return {
+		time: timeOf(event),
+		kind,
+		text,
+		client: a["author"] ?? a["client"] ?? "",
+		mark
+	};
+}
+var INCIDENT = /^(failover|other-files|deploy_fail|backup_)/;
+var INCIDENT_TIME = 86400;
+function latest(events, stackOf, now, max) {
+	const [incidents, others] = [[], []];
+	const deploys = new Map();
+	const seen = new Set();
+	for (const event of events.toReversed()) {
+		const a = attributesOf(event);
+		const type = event.Type === "stack" || event.Type === "node" ? event.Type : "service";
+		const name = a["service"] ?? a["name"] ?? "";
+		const change = {
+			...happening(event),
+			type,
+			name
+		};
+		const isIncident = INCIDENT.test(event.Action);
+		if (type === "stack") deploys.set(name, seconds(a["started"]));
+		if (type === "service" && !isIncident) {
+			const stack = stackOf(name) ?? [...deploys.keys()].find((stack) => name.startsWith(`${stack}_`));
+			if (change.time >= (deploys.get(stack ?? "") ?? 1e400)) continue;
+		}
+		const key = event.Type === "task" ? `task ${name}` : event.Type === "volume" ? `volume ${a["name"]}` : "";
+		if (seen.has(key)) continue;
+		if (key) seen.add(key);
+		(isIncident && now - change.time < INCIDENT_TIME ? incidents : others).push(change);
+	}
+	return [...incidents, ...others].slice(0, max).sort((a, b) => b.time - a.time);
+}
+function concerns(event, type, id, name) {
+	return event.Type === "task" || event.Action.startsWith("backup_") ? event.Actor?.Attributes?.[type] === name : event.Type === type && event.Actor?.ID === id;
+}
+// src/home/latest.tsx
+var MAX_LINES$1 = 12;
+var OVERLAP = 60;
+function timeline() {
+	let known = [];
+	let since = 1;
+	const read = async (path, signal) => {
+		const until = now();
+		const events = known.filter((event) => timeOf(event) < since);
+		await stream(`${path}?since=${since}&until=${until.toFixed(3)}`, (event) => events.push(event), signal);
+		known = events.slice(-2e3);
+		since = Math.floor(until - OVERLAP);
+		return known;
+	};
+	return {
+		read,
+		pause: 2e3,
+		isSmall: true
+	};
+}
+function Latest() {
+	const { value, error } = usePolled("/skep/v1/timeline", A(timeline, []));
+	const stacks = A(() => new Map([...store.Services.values()].map((s) => [s.Name, s.Stack ?? ""])), [value]);
+	const found = A(() => latest(value ?? [], (service) => stacks.get(service), now(), MAX_LINES$1), [stacks]);
+	if (found.length === 0 && !error) return null;
+	const exists = ({ type, name }) => type === "service" ? stacks.has(name) : type === "stack" ? [...stacks.values()].includes(name) : [...store.Nodes.values()].some((n) => n.Name === name);
+	return a("section", {
+		class: "latest",
+		"aria-label": "Latest changes",
+		children: [
+			a("h2", { children: "Latest changes" }),
+			error && a("p", {
+				class: "error",
+				role: "alert",
+				children: ["This may be out of date: ", error]
+			}),
+			a("ul", { children: found.map((change, i) => a("li", { children: [
+				a(Mark, {
+					kind: change.kind,
+					label: ""
+				}),
+				a(Ago, { time: change.time }),
+				a("span", {
+					class: "sentence",
+					children: [
+						exists(change) ? a("a", {
+							href: href(`${change.type}s`, change.name),
+							children: a("b", { children: change.name })
+						}) : a("b", { children: change.name }),
+						change.text.startsWith("is ") ? " " : ": ",
+						change.text,
+						" ",
+						change.client && a("span", {
+							class: "faint",
+							children: ["· by ", change.client]
+						})
+					]
+				})
+			] }, i)) })
+		]
+	});
+}
+// src/home/screen.tsx
+function Home() {
+	useStore("Services");
+	const isEmpty = store.Services.size === 0;
+	return a("div", {
+		class: "home",
+		children: [
+			!isEmpty && a("div", {
+				class: "answers",
+				children: a(Answers, {})
+			}),
+			a(Problems, { find: nodeProblems }),
+			isEmpty ? a("div", {
+				class: "empty",
+				children: [
+					a(FirstService, {}),
+					a("p", { children: "To deploy an application, run this next to its Compose file:" }),
+					a(Copy, { text: "skep up" })
+				]
+			}) : a(Applications, {}),
+			a(Latest, {})
+		]
+	});
 }
 // \0vite/preload-helper.js
 var scriptRel = (function detectScriptRel() {
@@ -1738,7 +3180,7 @@ var __vitePreload = function preload(baseModule, deps, importerUrl) {
 };
 // src/parts/later.tsx
 var details$1 = () => again(() => __vitePreload(() => import("./details.js").then((n) => n.t), []));
-function later$1(load, pick, small = false) {
+function later$1(load, pick) {
 	let loaded;
 	return (props) => {
 		const [, draw] = s(0);
@@ -1752,7 +3194,6 @@ function later$1(load, pick, small = false) {
 		}, []);
 		const Found = loaded;
 		if (Found) return a(Found, { ...props });
-		if (small) return null;
 		return error ? a("div", {
 			class: "empty",
 			children: [a("h1", { children: "This part could not be loaded" }), a("p", { children: ["Reload the page. ", error] })]
@@ -1762,932 +3203,153 @@ function later$1(load, pick, small = false) {
 		});
 	};
 }
-// src/parts/mark.tsx
-var SHAPES = {
-	running: a("circle", {
-		cx: "8",
-		cy: "8",
-		r: "4.5"
-	}),
-	starting: a($, { children: [a("circle", {
-		cx: "8",
-		cy: "8",
-		r: "3.750",
-		class: "line"
-	}), a("path", { d: "M4 8h8a4 4 0 0 1-8 0z" })] }),
-	waiting: a("circle", {
-		cx: "8",
-		cy: "8",
-		r: "3.750",
-		class: "line"
-	}),
-	failed: a("path", { d: "M8 2.500 14 13H2z" }),
-	lost: a("path", {
-		d: "M4 4l8 8M12 4l-8 8",
-		class: "line"
-	}),
-	done: a("path", {
-		d: "M3.500 8.500l3 3 6-7",
-		class: "line"
-	}),
-	off: a("path", {
-		d: "M4.500 8h7",
-		class: "line"
-	})
-};
-function Mark({ kind, label = WORDS[kind] }) {
-	const spoken = label ? {
-		role: "img",
-		"aria-label": label
-	} : { "aria-hidden": true };
-	return a("svg", {
-		class: `mark ${kind}`,
-		viewBox: "0 0 16 16",
-		width: "16",
-		height: "16",
-		...spoken,
-		children: [label && a("title", { children: label }), SHAPES[kind]]
-	});
-}
-// src/cluster/colour.ts
-var COLOURINGS = [
+// src/screens.tsx
+var loadDetails = () => void details$1().catch(() => {});
+var ThisHost = later$1(details$1, (m) => m.ThisHost);
+var Cluster = later$1(details$1, (m) => m.Cluster);
+var Services = later$1(details$1, (m) => m.Services);
+var Nodes = later$1(details$1, (m) => m.Nodes);
+var Keys = later$1(details$1, (m) => m.Keys);
+var NodeScreen = later$1(details$1, (m) => m.NodeScreen);
+var ServiceScreen = later$1(details$1, (m) => m.ServiceScreen);
+var StacksScreen = later$1(details$1, (m) => m.StacksScreen);
+var StackScreen = later$1(details$1, (m) => m.StackScreen);
+var Networks = later$1(details$1, (m) => m.Networks);
+var Secrets = later$1(details$1, (m) => m.Secrets);
+var Configs = later$1(details$1, (m) => m.Configs);
+var Events = later$1(details$1, (m) => m.Events);
+var LogsScreen = later$1(details$1, (m) => m.LogsScreen);
+var Hosts = later$1(details$1, (m) => m.Hosts);
+var HostScreen = later$1(details$1, (m) => m.HostScreen);
+var Volumes = later$1(details$1, (m) => m.Volumes);
+var VolumeScreen = later$1(details$1, (m) => m.VolumeScreen);
+var Failures = later$1(details$1, (m) => m.Failures);
+var SCREENS = [
 	{
-		id: "",
-		title: "state"
+		path: "",
+		title: "Applications",
+		list: Home,
+		key: "a",
+		nav: true,
+		phone: true
 	},
 	{
-		id: "service",
-		title: "service"
+		path: "map",
+		title: "Map",
+		list: Cluster,
+		key: "c",
+		nav: true,
+		phone: true
 	},
 	{
-		id: "stack",
-		title: "stack"
+		path: "services",
+		title: "Services",
+		list: () => a(Services, {}),
+		item: ({ path }) => a(ServiceScreen, { name: path[0] ?? "" }),
+		key: "s",
+		nav: true,
+		phone: true,
+		count: () => store.Services.size
 	},
 	{
-		id: "cpu",
-		title: "CPU"
+		path: "stacks",
+		title: "Stacks",
+		list: StacksScreen,
+		item: ({ path }) => a(StackScreen, { name: path[0] ?? "" }),
+		key: "t",
+		below: ""
 	},
 	{
-		id: "memory",
-		title: "memory"
+		path: "nodes",
+		title: "Nodes",
+		list: Nodes,
+		item: NodeScreen,
+		key: "n",
+		nav: true,
+		phone: true,
+		count: () => store.Nodes.size
 	},
 	{
-		id: "age",
-		title: "age"
+		path: "hosts",
+		title: "Host names",
+		list: Hosts,
+		item: ({ path }) => a(HostScreen, { address: path.join("/") }),
+		key: "o",
+		nav: true
+	},
+	{
+		path: "volumes",
+		title: "Volumes",
+		list: Volumes,
+		item: ({ path }) => a(VolumeScreen, { name: path[0] ?? "" }),
+		key: "v",
+		nav: true
+	},
+	{
+		path: "networks",
+		title: "Networks",
+		list: Networks,
+		key: "w",
+		nav: true
+	},
+	{
+		path: "secrets",
+		title: "Secrets",
+		list: Secrets,
+		key: "p",
+		nav: true
+	},
+	{
+		path: "configs",
+		title: "Configs",
+		list: Configs,
+		key: "f",
+		nav: true
+	},
+	{
+		path: "events",
+		title: "Events",
+		list: Events,
+		key: "e",
+		nav: true,
+		alone: true
+	},
+	{
+		path: "this-host",
+		title: "This host",
+		list: ThisHost,
+		key: "h",
+		nav: true,
+		alone: true
+	},
+	{
+		path: "keys",
+		title: "Keys of pipelines",
+		list: () => a(Keys, {}),
+		below: ""
+	},
+	{
+		path: "logs",
+		title: "Logs",
+		list: LogsScreen
+	},
+	{
+		path: "failures",
+		title: "Hosts that may not fail",
+		list: Failures
 	}
 ];
-function hue(text) {
-	let hash = 0;
-	for (let i = 0; i < text.length; i += 1) hash = hash * 31 + text.charCodeAt(i) >>> 0;
-	return hash * 137.508 % 360;
+// src/terminal/open.ts
+function terminalUrl(task) {
+	return href("terminal", task);
 }
-function scale$1(share) {
-	return `hsl(28 92% 50% / ${(.12 + .88 * Math.max(0, Math.min(1, share))).toFixed(2)})`;
+function openTerminal(task) {
+	window.open(terminalUrl(task), `skep-shell-${task}`);
 }
-function colouring(store, by, dark) {
-	const named = (name) => name ? `hsl(${hue(name)} ${dark ? "45% 58%" : "48% 52%"})` : dark ? "#66635c" : "#a7a298";
-	if (by === "service") return (t) => named(store.Services.get(t.Service ?? "")?.Name ?? "");
-	if (by === "stack") return (t) => named(store.Services.get(t.Service ?? "")?.Stack ?? "");
-	if (by === "cpu") return (t) => scale$1(Math.sqrt(store.taskLoad.get(t.ID)?.[0] ?? 0));
-	if (by === "memory") return (t) => scale$1(Math.sqrt((store.taskLoad.get(t.ID)?.[1] ?? 0) / 2 ** 30));
-	if (by === "age") return (t) => scale$1(1 - Math.log1p(Math.max(0, now() - (t.Since ?? 0))) / Math.log1p(86400));
-}
-// src/cluster/groups.ts
-function groupings(store) {
-	const labels = new Set();
-	for (const node of store.Nodes.values()) for (const name of Object.keys(node.Labels ?? {})) labels.add(name);
-	return [
-		{
-			id: "",
-			title: "node"
-		},
-		{
-			id: "stack",
-			title: "stack"
-		},
-		...[...labels].sort().map((name) => ({
-			id: `label:${name}`,
-			title: `label ${name}`
-		}))
-	];
-}
-var CELLS = [
-	"running",
-	"starting",
-	"waiting",
-	"failed",
-	"lost",
-	"off"
-];
-var CELL_WORDS = {
-	...WORDS,
-	off: "stopping"
-};
-function cellKind(store, task) {
-	const kind = kindOf$1(task, store.Nodes.get(task.Node ?? ""));
-	if (kind !== "waiting" && kind !== "starting") return kind;
-	const failed = store.summary(task.Service ?? "").failed;
-	return failed && failed.Slot === task.Slot && (task.Slot || failed.Node === task.Node) ? "failed" : kind;
-}
-function groups(store, by) {
-	const found = new Map();
-	const add = (id, title, note = "", node) => {
-		const old = found.get(id);
-		if (old) return old;
-		const group = {
-			id,
-			title,
-			note,
-			node,
-			tasks: []
-		};
-		found.set(id, group);
-		return group;
-	};
-	if (!by) for (const node of nodesInOrder(store)) add(node.ID, node.Name, noteOf(node), node);
-	for (const task of store.Tasks.values()) {
-		if (ended(task)) continue;
-		const [id, title] = keyOf(by, store.Services.get(task.Service ?? ""), store.Nodes.get(task.Node ?? ""));
-		add(id, title).tasks.push(task);
-	}
-	const order = serviceOrder(store);
-	const list = [...found.values()];
-	for (const group of list) group.tasks.sort((a, b) => (order.get(a.Service ?? "") ?? 0) - (order.get(b.Service ?? "") ?? 0) || (a.Slot ?? 0) - (b.Slot ?? 0) || (a.ID < b.ID ? -1 : 1));
-	if (!by) return list.sort((a, b) => Number(!!a.node) - Number(!!b.node));
-	return list.sort((a, b) => a.id === "" ? 1 : b.id === "" ? -1 : a.title < b.title ? -1 : 1);
-}
-function keyOf(by, service, node) {
-	if (by === "stack") return [service?.Stack ?? "", service?.Stack ?? "without a stack"];
-	if (!by) return node ? [node.ID, node.Name] : ["", "no node yet"];
-	const value = node?.Labels?.[by.slice(6)];
-	return value === void 0 ? ["", `without ${by.slice(6)}`] : [value, value];
-}
-function noteOf(node) {
-	if (node.State !== "ready") return node.State ?? "unknown";
-	if (node.Availability === "drain") return "drained";
-	if (node.Availability === "pause") return "paused";
-	return node.Leader ? "leader" : node.Role === "worker" ? "" : node.Role ?? "";
-}
-function nodesInOrder(store) {
-	const names = new Intl.Collator("en", { numeric: true });
-	return [...store.Nodes.values()].sort((a, b) => Number(b.Role === "manager") - Number(a.Role === "manager") || names.compare(a.Name, b.Name));
-}
-function serviceOrder(store) {
-	return new Map([...store.Services.values()].sort((a, b) => a.Name < b.Name ? -1 : 1).map((s, i) => [s.ID, i]));
-}
-// src/core/filter.ts
-function parseFilter(text) {
-	const terms = [];
-	for (const [whole] of text.toLowerCase().matchAll(/(?:[^\s"]|"[^"]*"?)+/g)) {
-		const not = whole.startsWith("-") && whole.length > 1;
-		const word = (not ? whole.slice(1) : whole).replaceAll("\"", "");
-		const at = word.search(/[:=]/);
-		if (at > 0 && at === word.length - 1) continue;
-		terms.push(at > 0 ? {
-			not,
-			field: word.slice(0, at),
-			value: word.slice(at + 1)
-		} : {
-			not,
-			field: "",
-			value: word
-		});
-	}
-	return terms;
-}
-function holds(term, fields) {
-	const has = (value) => typeof value === "string" ? value.toLowerCase().includes(term.value) : value.some((v) => v.toLowerCase().includes(term.value));
-	if (!term.field) return Object.values(fields).some(has);
-	const field = fields[term.field];
-	if (field === void 0) return Object.values(fields).some((v) => [v].flat().some((t) => t.toLowerCase().includes(`${term.field}:${term.value}`)));
-	return has(field);
-}
-function matches(terms, fields) {
-	if (terms.length === 0) return true;
-	const all = fields();
-	return terms.every((term) => holds(term, all) !== term.not);
-}
-function compare(a, b) {
-	if (typeof a === "number" && typeof b === "number") return a - b;
-	return COLLATOR.compare(String(a), String(b));
-}
-var COLLATOR = new Intl.Collator("en", { numeric: true });
-var GAP$1 = 12;
-var MAX_COLUMNS = 8;
-var MAX_NAMES = 500;
-function layout(groups, width, room, footer) {
-	const total = groups.reduce((sum, g) => sum + g.tasks.length, 0);
-	if (total <= MAX_NAMES) {
-		const named = arrange(groups, width, footer, 20, 12, true);
-		if (named.height <= room) return named;
-	}
-	const [step, cell] = total <= 600 ? [20, 16] : total <= 3e3 ? [14, 11] : [10, 8];
-	return arrange(groups, width, footer, step, cell, false);
-}
-function arrange(groups, width, footer, stepY, cell, named) {
-	const most = Math.max(1, Math.min(MAX_COLUMNS, Math.floor((width + GAP$1) / 236)));
-	const columns = Math.max(1, Math.ceil(groups.length / Math.ceil(groups.length / most || 1)));
-	const boxWidth = Math.min(Math.floor((width - GAP$1 * (columns - 1)) / columns), 420);
-	const inner = boxWidth - 24;
-	const perLine = named ? 1 : Math.max(1, Math.floor((inner + stepY - cell) / stepY));
-	const boxes = [];
-	let y = 0;
-	for (let first = 0; first < groups.length; first += columns) {
-		const line = groups.slice(first, first + columns);
-		const height = 32 + Math.max(1, ...line.map((g) => Math.ceil(g.tasks.length / perLine))) * stepY + (footer ? 24 : 0) + 12 - (stepY - cell);
-		line.forEach((group, i) => boxes.push({
-			group,
-			x: i * (boxWidth + GAP$1),
-			y,
-			width: boxWidth,
-			height
-		}));
-		y += height + GAP$1;
-	}
-	return {
-		boxes,
-		height: Math.max(0, y - GAP$1),
-		stepX: named ? inner : stepY,
-		stepY,
-		cell,
-		named,
-		perLine
-	};
-}
-function cellAt(l, index) {
-	return [12 + index % l.perLine * l.stepX, 32 + Math.floor(index / l.perLine) * l.stepY];
-}
-function hit(l, x, y) {
-	const box = l.boxes.find((b) => x >= b.x && x < b.x + b.width && y >= b.y && y < b.y + b.height);
-	if (!box) return void 0;
-	const column = Math.floor((x - box.x - 12) / l.stepX);
-	const line = Math.floor((y - box.y - 32) / l.stepY);
-	const index = line * l.perLine + column;
-	return {
-		box,
-		index: column >= 0 && column < l.perLine && line >= 0 && index < box.group.tasks.length ? index : -1
-	};
-}
-// src/core/latest.ts
-var UPDATES = {
-	updating: ["starting", "update started"],
-	paused: ["failed", "update paused"],
-	completed: ["running", "updated"],
-	rollback_started: ["starting", "rollback started"],
-	rollback_paused: ["failed", "rollback paused"],
-	rollback_completed: ["running", "rolled back"]
-};
-function latest(store, max) {
-	const found = [];
-	for (const service of store.Services.values()) found.push(ofService(service));
-	for (const node of store.Nodes.values()) {
-		const ready = node.State === "ready";
-		found.push({
-			kind: ready ? "running" : "lost",
-			subject: { node },
-			text: `is ${node.State ?? "unknown"}`,
-			at: node.Since ?? 0
-		});
-	}
-	const failures = new Map();
-	for (const task of store.Tasks.values()) {
-		const id = task.Service ?? "";
-		if ((task.State === "failed" || task.State === "rejected") && (task.Since ?? 0) > (failures.get(id)?.Since ?? 0)) failures.set(id, task);
-	}
-	for (const [id, task] of failures) {
-		const service = store.Services.get(id);
-		const node = store.Nodes.get(task.Node ?? "")?.Name;
-		const error = task.Err ? `: ${shortError(task.Err)}` : "";
-		if (service) found.push({
-			kind: "failed",
-			subject: { service },
-			text: `a task failed${node ? ` on ${node}` : ""}${error}`,
-			at: task.Since ?? 0
-		});
-	}
-	return found.filter((change) => change.at > 0).sort((a, b) => b.at - a.at).slice(0, max);
-}
-function ofService(service) {
-	const created = service.Created ?? 0;
-	const update = service.Update;
-	const updated = update?.Completed ?? update?.Started ?? 0;
-	const known = UPDATES[update?.State ?? ""];
-	const at = service.Updated ?? 0;
-	const isJob = service.Mode?.endsWith("job");
-	if (at > Math.max(created, updated) + 1 && (service.CanRollBack || update || isJob)) return {
-		kind: "running",
-		subject: { service },
-		text: isJob ? "run started or settings changed" : "settings changed",
-		at
-	};
-	if (known && updated >= created) return {
-		kind: known[0],
-		subject: { service },
-		text: known[1],
-		at: updated
-	};
-	return {
-		kind: "running",
-		subject: { service },
-		text: "created",
-		at: created
-	};
-}
-// src/cluster/latest.tsx
-var TITLE = 52;
-var LINE = 28;
-var MIN_LINES = 3;
-var MAX_LINES$1 = 12;
-function Latest({ room }) {
-	const lines = Math.min(MAX_LINES$1, Math.floor((room - TITLE) / LINE));
-	return lines < MIN_LINES ? null : a(Changes$1, { lines });
-}
-function Changes$1({ lines }) {
-	const found = useThrottled(() => latest(store, lines), useStore("Services", "Tasks", "Nodes"), [lines]);
-	if (found.length === 0) return null;
-	return a("section", {
-		class: "latest",
-		"aria-label": "Latest changes",
-		children: [a("h2", { children: "Latest changes" }), a("ul", { children: found.map(({ kind, subject: { node, service }, text, at }) => a("li", { children: [
-			a(Mark, {
-				kind,
-				label: ""
-			}),
-			a(Ago, { time: at }),
-			a("span", {
-				class: "sentence",
-				children: [
-					a("a", {
-						href: node ? href("nodes", node.Name) : href("services", service?.Name ?? ""),
-						children: a("b", { children: node?.Name ?? service?.Name })
-					}),
-					node ? " " : ": ",
-					text
-				]
-			})
-		] }, `${node?.ID ?? service?.ID} ${text}`)) })]
-	});
-}
-// src/cluster/paint.ts
-var NAMES$1 = [
-	"running",
-	"starting",
-	"waiting",
-	"failed",
-	"lost",
-	"done",
-	"off",
-	"surface",
-	"line",
-	"line-strong",
-	"text",
-	"soft",
-	"faint",
-	"accent"
-];
-function colours() {
-	const style = getComputedStyle(document.documentElement);
-	return Object.fromEntries(NAMES$1.map((name) => [name, style.getPropertyValue(`--${name}`).trim()]));
-}
-function paint(pen, store, view, c) {
-	pen.font = `550 13px ${getComputedStyle(document.body).fontFamily}`;
-	pen.textBaseline = "middle";
-	for (const box of view.layout.boxes) {
-		if (box.y > view.top + view.height || box.y + box.height < view.top) continue;
-		frame(pen, store, box, box.y - view.top, c);
-		cells(pen, store, view, box, c);
-	}
-}
-function frame(pen, store, box, y, c) {
-	const { group } = box;
-	const node = group.node;
-	const down = node && node.State !== "ready";
-	pen.beginPath();
-	pen.roundRect(box.x + .5, y + .5, box.width - 1, box.height - 1, 8);
-	pen.fillStyle = c.surface;
-	pen.fill();
-	pen.strokeStyle = down ? c.failed : c.line;
-	pen.stroke();
-	const middle = y + 17;
-	const right = node && !down ? usage(store, node.ID, node.Cpus) : group.tasks.length > 0 ? count(group.tasks.length, "task") : "";
-	pen.fillStyle = c.faint;
-	pen.textAlign = "right";
-	const font = pen.font;
-	pen.font = font.replace("550", "400").replace("13px", "12px");
-	pen.fillText(right, box.x + box.width - 12, middle);
-	pen.textAlign = "left";
-	const note = group.note ? pen.measureText(group.note).width + 8 : 0;
-	const room = box.width - 24 - pen.measureText(right).width - note - 8;
-	pen.font = font;
-	const title = fit(pen, group.title, room);
-	pen.fillStyle = c.text;
-	pen.fillText(title, box.x + 12, middle);
-	const after = box.x + 12 + pen.measureText(title).width + 8;
-	pen.font = font.replace("550", "400").replace("13px", "12px");
-	pen.fillStyle = down ? c.failed : c.faint;
-	pen.fillText(group.note, after, middle);
-	pen.font = font;
-	const used = node && !down ? store.nodeLoad.get(node.ID)?.[1] : void 0;
-	if (used !== void 0) memory(pen, box, y, used, node?.Memory ?? 1, c);
-}
-function usage(store, node, cpus = 1) {
-	const load = store.nodeLoad.get(node);
-	return load ? `CPU ${percent(load[0] / (cpus || 1))}` : "";
-}
-function memory(pen, box, y, used, size, c) {
-	const middle = y + box.height - 24 + 12;
-	const font = pen.font;
-	pen.font = font.replace("550", "400").replace("13px", "11px");
-	pen.fillStyle = c.faint;
-	pen.textAlign = "right";
-	const text = `${bytes(used)} of ${bytes(size)}`;
-	pen.fillText(text, box.x + box.width - 12, middle + 1);
-	pen.textAlign = "left";
-	const width = box.width - 24 - 116;
-	pen.font = font;
-	const part = (length, colour) => {
-		pen.beginPath();
-		pen.roundRect(box.x + 12, middle - 2, length, 4, 2);
-		pen.fillStyle = colour;
-		pen.fill();
-	};
-	const share = used / size;
-	part(width, c.line);
-	part(Math.max(4, width * Math.min(1, share)), share > .9 ? c.waiting : c.off);
-}
-function fit(pen, text, room) {
-	if (pen.measureText(text).width <= room) return text;
-	let end = text.length;
-	while (end > 1 && pen.measureText(`${text.slice(0, end)}…`).width > room) end -= 1;
-	return `${text.slice(0, end)}…`;
-}
-function cells(pen, store, view, box, c) {
-	const { layout: l, top, height } = view;
-	box.group.tasks.forEach((old, i) => {
-		const [dx, dy] = cellAt(l, i);
-		const x = box.x + dx;
-		const y = box.y + dy - top;
-		if (y < -l.cell || y > height) return;
-		const task = store.Tasks.get(old.ID);
-		if (!task) return;
-		const kind = cellKind(store, task);
-		pen.globalAlpha = view.matches && !view.matches(task) ? .12 : 1;
-		shape(pen, kind, x, y, l.cell, kind === "running" && view.colour ? view.colour(task) : c[kind]);
-		if (l.named) name(pen, store, task, x + l.cell + 8, y + l.cell / 2 + 1, box.width - 24 - l.cell - 8, kind === "running" ? c.soft : c.text);
-		pen.globalAlpha = 1;
-		if (task.ID !== view.selected) return;
-		pen.strokeStyle = c.text;
-		pen.lineWidth = 2;
-		pen.strokeRect(x - 3, y - 3, l.cell + 6, l.cell + 6);
-		pen.lineWidth = 1;
-	});
-}
-function name(pen, store, task, x, y, room, colour) {
-	const font = pen.font;
-	pen.font = font.replace("550", "400").replace("13px", "12px");
-	pen.fillStyle = colour;
-	const service = store.Services.get(task.Service ?? "");
-	pen.fillText(fit(pen, task.Slot ? taskName(task, service) : service?.Name ?? "", room), x, y);
-	pen.font = font;
-}
-function shape(pen, kind, x, y, size, colour) {
-	pen.fillStyle = colour;
-	pen.strokeStyle = colour;
-	if (kind === "running") return pen.fillRect(x, y, size, size);
-	const line = size > 10 ? 2 : 1.5;
-	pen.lineWidth = line;
-	const inner = [
-		x + line / 2,
-		y + line / 2,
-		size - line,
-		size - line
-	];
-	if (kind === "failed") {
-		pen.beginPath();
-		pen.moveTo(x + size / 2, y);
-		pen.lineTo(x + size, y + size);
-		pen.lineTo(x, y + size);
-		pen.fill();
-	} else if (kind === "starting") {
-		pen.strokeRect(...inner);
-		pen.fillRect(x, y + size / 2, size, size / 2);
-	} else if (kind === "lost") {
-		pen.beginPath();
-		pen.moveTo(x + 1, y + 1);
-		pen.lineTo(x + size - 1, y + size - 1);
-		pen.moveTo(x + size - 1, y + 1);
-		pen.lineTo(x + 1, y + size - 1);
-		pen.stroke();
-	} else pen.strokeRect(...inner);
-	pen.lineWidth = 1;
-}
-// src/cluster/map.tsx
-var MARGIN$1 = 16;
-var SPOKEN_PAUSE = 2e3;
-var MAX_SPOKEN = 150;
-function TaskMap({ by, colour, filter }) {
-	const version = useStore("Tasks", "Services", "Nodes", "Load");
-	const box = _(null);
-	const canvas = _(null);
-	const [size, setSize] = s({
-		width: 0,
-		height: 0
-	});
-	const [pointed, setPointed] = s();
-	const nodes = Math.min(store.Nodes.size, MAX_SPOKEN);
-	const list = useThrottled(() => groups(store, by), version, [by, nodes]);
-	const map = A(() => layout(list, size.width, size.height, !by), [
-		list,
-		size,
-		by
-	]);
-	const spoken = useThrottled(() => a(Spoken, { list }), version, [by, nodes], SPOKEN_PAUSE);
-	const latest = _(() => {});
-	latest.current = () => size.width > 0 && draw(canvas.current, box.current, map, {
-		colour,
-		filter,
-		selected: pointed?.task ?? ""
-	});
-	y(() => {
-		const scroll = box.current;
-		if (!scroll) return;
-		const redraw = () => latest.current();
-		const soon = () => nextFrame(redraw);
-		const resized = new ResizeObserver(() => {
-			setSize({
-				width: scroll.clientWidth - 32,
-				height: scroll.clientHeight - MARGIN$1
-			});
-			soon();
-		});
-		resized.observe(scroll);
-		scroll.addEventListener("scroll", soon, { passive: true });
-		const dark = matchMedia("(prefers-color-scheme: dark)");
-		dark.addEventListener("change", soon);
-		return () => {
-			resized.disconnect();
-			scroll.removeEventListener("scroll", soon);
-			dark.removeEventListener("change", soon);
-		};
-	}, []);
-	y(() => void latest.current());
-	const find = (event) => {
-		const area = canvas.current?.getBoundingClientRect();
-		const top = box.current?.scrollTop ?? 0;
-		return area && hit(map, event.clientX - area.left, event.clientY - area.top + top);
-	};
-	const move = (event) => {
-		const task = taskAt(find(event));
-		setPointed(task && {
-			task: task.ID,
-			x: event.clientX,
-			y: event.clientY
-		});
-	};
-	const click = (event) => {
-		const found = find(event);
-		const task = taskAt(found);
-		if (task) open$1(task);
-		else if (found?.box.group.node) go(href("nodes", found.box.group.node.Name));
-	};
-	const keys = (event) => {
-		const next = step(map, pointed?.task ?? "", event.key);
-		const task = store.Tasks.get(pointed?.task ?? "");
-		if (event.key === "Enter" && task) open$1(task);
-		if (!next || !canvas.current || !box.current) return;
-		event.preventDefault();
-		event.stopPropagation();
-		const top = box.current.scrollTop;
-		if (next.y < top || next.y > top + box.current.clientHeight - 60) box.current.scrollTop = next.y - 60;
-		const area = canvas.current.getBoundingClientRect();
-		setPointed({
-			task: next.task,
-			x: area.left + next.x,
-			y: area.top + next.y - box.current.scrollTop
-		});
-	};
-	return a("div", {
-		class: "map",
-		ref: box,
-		children: [
-			a("div", {
-				class: "sheet-of-map",
-				style: { height: `${map.height}px` },
-				children: a("canvas", {
-					ref: canvas,
-					tabIndex: 0,
-					role: "application",
-					"aria-label": "Map of all tasks. Arrow keys move from task to task, Enter opens one. A table follows.",
-					onMouseMove: move,
-					onMouseLeave: () => setPointed(void 0),
-					onClick: click,
-					onKeyDown: keys,
-					onBlur: () => setPointed(void 0)
-				})
-			}),
-			a(Latest, { room: size.height - map.height }),
-			pointed && a(Hint, { ...pointed }),
-			spoken
-		]
-	});
-}
-function taskAt(found) {
-	return found && found.index >= 0 ? found.box.group.tasks[found.index] : void 0;
-}
-function open$1(task) {
-	const service = store.Services.get(task.Service ?? "");
-	if (service) go(`${href("services", service.Name)}?task=${task.ID}`);
-}
-function draw(canvas, box, map, view) {
-	const pen = canvas?.getContext("2d");
-	if (!canvas || !box || !pen) return;
-	const width = box.clientWidth - 32;
-	const height = Math.min(box.clientHeight, map.height);
-	const ratio = devicePixelRatio;
-	if (canvas.width !== Math.round(width * ratio) || canvas.height !== Math.round(height * ratio)) {
-		canvas.width = Math.round(width * ratio);
-		canvas.height = Math.round(height * ratio);
-		canvas.style.width = `${width}px`;
-		canvas.style.height = `${height}px`;
-	}
-	pen.setTransform(ratio, 0, 0, ratio, 0, 0);
-	pen.clearRect(0, 0, width, height);
-	const terms = parseFilter(view.filter);
-	const fits = (task) => matches(terms, () => fields(task));
-	const dark = matchMedia("(prefers-color-scheme: dark)").matches;
-	paint(pen, store, {
-		layout: map,
-		top: Math.max(0, Math.min(box.scrollTop, map.height - height)),
-		height,
-		colour: colouring(store, view.colour, dark),
-		matches: terms.length > 0 ? fits : void 0,
-		selected: view.selected
-	}, colours());
-}
-function fields(task) {
-	const service = store.Services.get(task.Service ?? "");
-	const kind = cellKind(store, task);
-	return {
-		service: service?.Name ?? "",
-		stack: service?.Stack ?? "",
-		image: task.Image ?? service?.Image ?? "",
-		node: store.Nodes.get(task.Node ?? "")?.Name ?? "",
-		state: [CELL_WORDS[kind], kind === "running" || kind === "off" ? "ok" : "bad"]
-	};
-}
-function step(map, from, key) {
-	const by = {
-		ArrowRight: 1,
-		ArrowLeft: -1,
-		ArrowDown: map.perLine,
-		ArrowUp: -map.perLine
-	}[key];
-	if (by === void 0) return void 0;
-	const all = map.boxes.flatMap((box) => box.group.tasks.map((task, index) => ({
-		box,
-		task,
-		index
-	})));
-	const at = all.findIndex((c) => c.task.ID === from);
-	const to = all[at < 0 ? 0 : Math.max(0, Math.min(all.length - 1, at + by))];
-	if (!to) return void 0;
-	const [x, y] = cellAt(map, to.index);
-	return {
-		task: to.task.ID,
-		x: to.box.x + x + map.cell,
-		y: to.box.y + y + map.cell
-	};
-}
-function Hint({ task: id, x, y }) {
-	const task = store.Tasks.get(id);
-	if (!task) return null;
-	const service = store.Services.get(task.Service ?? "");
-	const node = store.Nodes.get(task.Node ?? "");
-	const load = store.taskLoad.get(id);
-	const kind = cellKind(store, task);
-	const left = x > innerWidth - 300;
-	return a("div", {
-		class: "hint",
-		role: "status",
-		style: {
-			top: `${Math.min(y + 16, innerHeight - 110)}px`,
-			...left ? { right: `${innerWidth - x + 8}px` } : { left: `${x + 12}px` }
-		},
-		children: [
-			a("b", { children: taskName(task, service, node) }),
-			a("span", { children: [
-				a("span", {
-					class: kind,
-					children: CELL_WORDS[kind]
-				}),
-				" ",
-				duration(now() - (task.Since ?? 0)),
-				" · ",
-				task.Image ?? service?.Image
-			] }),
-			load && a("span", {
-				class: "faint",
-				children: [
-					percent(load[0]),
-					" CPU · ",
-					bytes(load[1])
-				]
-			}),
-			task.Err && a("span", {
-				class: kind,
-				children: shortError(task.Err)
-			})
-		]
-	});
-}
-function Spoken({ list }) {
-	return a("div", {
-		class: "spoken",
-		children: a("table", { children: [
-			a("caption", { children: ["Tasks by group", list.length > MAX_SPOKEN && `: the first ${MAX_SPOKEN} of ${list.length}`] }),
-			a("thead", { children: a("tr", { children: [a("th", {
-				scope: "col",
-				children: "Group"
-			}), CELLS.map((k) => a("th", {
-				scope: "col",
-				children: CELL_WORDS[k]
-			}, k))] }) }),
-			a("tbody", { children: list.slice(0, MAX_SPOKEN).map((g) => {
-				const kinds = g.tasks.map((t) => cellKind(store, store.Tasks.get(t.ID) ?? t));
-				return a("tr", { children: [a("th", {
-					scope: "row",
-					children: [
-						g.node ? a("a", {
-							href: href("nodes", g.node.Name),
-							tabIndex: -1,
-							children: g.title
-						}) : g.title,
-						" ",
-						g.note
-					]
-				}), CELLS.map((k) => a("td", { children: kinds.filter((kind) => kind === k).length }, k))] }, g.id);
-			}) })
-		] })
-	});
-}
-// src/cluster/screen.tsx
-var MAX_PROBLEMS = 4;
-var Answers = later$1(details$1, (m) => m.Answers, true);
-function Cluster() {
-	useStore("Services", "Nodes");
-	return a($, { children: [
-		store.Services.size > 0 && a("div", {
-			class: "answers",
-			children: a(Answers, {})
-		}),
-		a(Problems, {}),
-		store.Services.size === 0 && a("section", {
-			class: "notice alone",
-			children: a(FirstService, {})
-		}),
-		a(Map$1, {})
-	] });
-}
-function Problems() {
-	const version = useStore("Services", "Tasks", "Nodes");
-	const now = useNow();
-	const found = useThrottled(() => problems(store, now), version, [Math.floor(now)]);
-	if (found.length === 0) return null;
-	return a("section", {
-		class: "problems",
-		"aria-label": "Problems",
-		children: [a("ul", { children: found.slice(0, MAX_PROBLEMS).map((p) => a(Line, { problem: p }, p.subject.node?.ID ?? p.subject.service?.ID)) }), found.length > MAX_PROBLEMS && a("a", {
-			href: `${href("services")}?q=state:bad`,
-			children: [found.length - MAX_PROBLEMS, " more"]
-		})]
-	});
-}
-function Line({ problem }) {
-	const { node, service } = problem.subject;
-	const target = node ? href("nodes", node.Name) : href("services", service?.Name ?? "");
-	return a("li", { children: [
-		a(Mark, { kind: problem.kind }),
-		a("span", {
-			class: "sentence",
-			children: [
-				a("a", {
-					href: target,
-					children: a("b", { children: node?.Name ?? service?.Name })
-				}),
-				node ? " " : ": ",
-				problem.text
-			]
-		}),
-		service && a("span", {
-			class: "links",
-			children: [a("a", {
-				href: `${target}?tab=why`,
-				children: "why"
-			}), a("a", {
-				href: `${target}?tab=logs`,
-				children: "logs"
-			})]
-		})
-	] });
-}
-function Map$1() {
-	const input = _(null);
-	const by = param("group");
-	const colour = param("colour");
-	const filter = param("q");
-	useKeys("Cluster", [{
-		key: "/",
-		label: "highlight tasks",
-		run: () => input.current?.focus()
-	}, {
-		key: "Escape",
-		run: () => setParams({ q: "" })
-	}]);
-	const leave = (event) => {
-		if (event.key !== "Escape") return;
-		setParams({ q: "" });
-		input.current?.blur();
-	};
-	return a("section", {
-		class: "cluster",
-		"aria-label": "Tasks",
-		children: [a("div", {
-			class: "toolbar",
-			children: [
-				a("label", {
-					class: "filter",
-					children: [a("input", {
-						ref: input,
-						type: "search",
-						value: filter,
-						placeholder: "Highlight: service, node:m1, state:bad",
-						"aria-label": "Highlight tasks",
-						onInput: (e) => setParams({ q: e.currentTarget.value }),
-						onKeyDown: leave,
-						autocomplete: "off",
-						spellcheck: false
-					}), a("kbd", {
-						"aria-hidden": "true",
-						children: "/"
-					})]
-				}),
-				a(Choice, {
-					label: "Group by",
-					value: by,
-					options: groupings(store),
-					onChange: (group) => setParams({ group })
-				}),
-				a(Choice, {
-					label: "Colour by",
-					value: colour,
-					options: COLOURINGS,
-					onChange: (value) => setParams({ colour: value })
-				}),
-				a("span", { class: "space" }),
-				a(Legend, {})
-			]
-		}), a(TaskMap, {
-			by,
-			colour,
-			filter
-		})]
-	});
-}
-function Choice(props) {
-	return a("label", {
-		class: "choice",
-		children: [a("span", { children: props.label }), a("select", {
-			value: props.value,
-			onChange: (e) => props.onChange(e.currentTarget.value),
-			children: props.options.map((o) => a("option", {
-				value: o.id,
-				children: o.title
-			}, o.id))
-		})]
-	});
-}
-function Legend() {
-	const counts = useThrottled(() => {
-		const sum = {};
-		for (const task of store.Tasks.values()) {
-			if (ended(task)) continue;
-			const kind = cellKind(store, task);
-			sum[kind] = (sum[kind] ?? 0) + 1;
-		}
-		return sum;
-	}, useStore("Tasks", "Nodes", "Services"), []);
-	return a("span", {
-		class: "legend",
-		children: CELLS.filter((k) => counts[k]).map((k) => a("span", { children: [
-			a("i", {
-				class: `cell ${k}`,
-				"aria-hidden": "true"
-			}),
-			counts[k]?.toLocaleString("en"),
-			" ",
-			CELL_WORDS[k]
-		] }, k))
-	});
+function shell(service) {
+	const task = [...store.tasksOf(service.ID).values()].find((t) => t.State === "running" && wanted(t));
+	if (task) openTerminal(task.ID);
+	else toast(`No task of ${service.Name} runs at present.`);
 }
 // src/actions/command.ts
 function quote(word) {
@@ -2903,653 +3565,12 @@ function removeNode(node) {
 		}
 	});
 }
-// src/parts/meter.tsx
-var HIGH = .9;
-function Meter({ share, text, mark }) {
-	return a("span", {
-		class: "meter",
-		children: [a("span", {
-			class: "bar",
-			"aria-hidden": "true",
-			children: [a("i", {
-				class: share > HIGH ? "high" : void 0,
-				style: { width: `${Math.min(100, share * 100)}%` }
-			}), mark !== void 0 && mark > 0 && a("em", { style: { left: `${Math.min(100, mark * 100)}%` } })]
-		}), a("span", { children: text })]
-	});
-}
-// src/parts/virtual.tsx
-var MARGIN = 6;
-function useWindow(element, count, rowHeight, above = 0) {
-	const [range, setRange] = s([0, 40]);
-	const measure = () => {
-		const box = element.current;
-		if (!box) return;
-		const from = Math.max(0, Math.floor((box.scrollTop - above) / rowHeight) - MARGIN);
-		const to = Math.ceil((box.scrollTop + box.clientHeight) / rowHeight) + MARGIN;
-		setRange((old) => old[0] === from && old[1] === to ? old : [from, to]);
-	};
-	d(measure, [count, rowHeight]);
-	y(() => {
-		const box = element.current;
-		if (!box) return;
-		box.addEventListener("scroll", measure, { passive: true });
-		const resized = new ResizeObserver(measure);
-		resized.observe(box);
-		return () => {
-			box.removeEventListener("scroll", measure);
-			resized.disconnect();
-		};
-	}, [rowHeight]);
-	return [Math.min(range[0], count), Math.min(range[1], count)];
-}
-function useNarrow() {
-	const [narrow, setNarrow] = s(NARROW.matches);
-	y(() => {
-		const change = () => setNarrow(NARROW.matches);
-		NARROW.addEventListener("change", change);
-		return () => NARROW.removeEventListener("change", change);
-	}, []);
-	return narrow;
-}
-var NARROW = matchMedia("(max-width: 640px)");
-// src/parts/list.tsx
-var ROW = 32;
-var ROW_SMALL = 56;
-function List(props) {
-	const { name, rows, columns, fields, actions = [] } = props;
-	const query = param("q");
-	const narrow = useNarrow();
-	const order = param("sort") || props.sort;
-	const urgent = param("sort") ? void 0 : props.urgent;
-	const ids = useThrottled(() => sorted(props, query, order, urgent), props.version, [
-		query,
-		order,
-		urgent === void 0,
-		rows,
-		rows.size
-	]);
-	const box = _(null);
-	const width = useWidth(box);
-	const height = narrow ? ROW_SMALL : ROW;
-	const [from, to] = useWindow(box, ids.length, height, narrow ? 0 : ROW);
-	const shown = fitting(columns, width);
-	const active = useSelection(props, ids, box, height);
-	d(() => {
-		box.current?.style.setProperty("--columns", shown.map((c) => c.width).join(" "));
-	});
-	if (rows.size === 0) return a("div", {
-		class: "empty",
-		children: props.empty
-	});
-	return a("section", {
-		class: "list",
-		"aria-label": name,
-		children: [
-			a(Toolbar, {
-				name,
-				shown: ids.length,
-				all: rows.size,
-				query,
-				hint: props.hint,
-				children: props.tools
-			}),
-			a("div", {
-				class: "scroll",
-				ref: box,
-				role: "table",
-				"aria-label": name,
-				"aria-rowcount": ids.length + 1,
-				tabIndex: -1,
-				children: [
-					!narrow && a(Head, {
-						columns: shown,
-						order
-					}),
-					ids.length === 0 && a("p", {
-						class: "nothing",
-						children: [
-							"No ",
-							name,
-							" match. Press ",
-							a("kbd", { children: "Esc" }),
-							" to clear the filter."
-						]
-					}),
-					a("div", {
-						class: "rows",
-						role: "rowgroup",
-						style: { height: `${ids.length * height}px` },
-						children: a("div", {
-							style: { transform: `translateY(${from * height}px)` },
-							children: ids.slice(from, to).map((id, i) => {
-								const row = rows.get(id);
-								const next = rows.get(ids[from + i + 1] ?? "");
-								const last = urgent && row && next && urgent(row) && !urgent(next);
-								return a("div", {
-									onClick: (e) => row && click(e, id, row),
-									tabIndex: props.href ? void 0 : -1,
-									role: "row",
-									"aria-rowindex": from + i + 2,
-									class: `row${id === active.id ? " active" : ""}${last ? " last" : ""}`,
-									"data-id": id,
-									children: row && (narrow ? a("div", {
-										role: "cell",
-										class: "small",
-										children: [link(id, row), props.small(row)]
-									}) : shown.map((c, n) => a("div", {
-										role: "cell",
-										class: c.right ? "right" : void 0,
-										children: [n === 0 && link(id, row), c.cell(row)]
-									}, c.id)))
-								}, id);
-							})
-						})
-					})
-				]
-			}),
-			(!narrow || !props.href && rows.has(active.id) && actions.length > 0) && a(Bar, {
-				open: !!props.href,
-				actions,
-				row: rows.get(active.id)
-			})
-		]
-	});
-	function click(event, id, row) {
-		if (event.target.closest("a,button")) return;
-		if (props.href) go(props.href(row));
-		else active.set(id);
-	}
-	function link(id, row) {
-		return props.href && a("a", {
-			class: "open",
-			href: props.href(row),
-			"aria-label": props.label?.(row),
-			onFocus: () => active.set(id)
-		});
-	}
-	function sorted({ rows, columns, sort }, query, order, urgent) {
-		const terms = parseFilter(query);
-		const column = columns.find((c) => c.id === order.replace(/^-/, "")) ?? columns.find((c) => c.id === sort.replace(/^-/, ""));
-		const sign = order.startsWith("-") ? -1 : 1;
-		const name = columns.find((c) => c.id === "name");
-		const found = [];
-		for (const [id, row] of rows) if (matches(terms, () => fields(row))) found.push({
-			id,
-			calm: urgent?.(row) ? 0 : 1,
-			value: column?.sort?.(row) ?? 0,
-			name: name?.sort?.(row) ?? id
-		});
-		found.sort((a, b) => a.calm - b.calm || compare(a.value, b.value) * sign || compare(a.name, b.name));
-		return found.map((f) => f.id);
-	}
-}
-var GAP = 20;
-var EDGES = 32;
-function fitting(columns, width) {
-	const least = (c) => {
-		const [, size, unit] = /([\d.]+)(px|rem)/.exec(c.width) ?? [];
-		return GAP + Number(size) * (unit === "rem" ? 16 : 1);
-	};
-	const shown = [...columns];
-	let room = width - EDGES + GAP - shown.reduce((sum, c) => sum + least(c), 0);
-	for (const column of columns.filter((c) => c.drop).sort((a, b) => (b.drop ?? 0) - (a.drop ?? 0))) {
-		if (room >= 0) break;
-		room += least(column);
-		shown.splice(shown.indexOf(column), 1);
-	}
-	return shown;
-}
-function Toolbar(props) {
-	const input = _(null);
-	useKeys("Lists", [{
-		key: "/",
-		label: "filter",
-		run: () => input.current?.focus()
-	}, {
-		key: "Escape",
-		label: "clear the filter",
-		run: () => setParams({ q: "" })
-	}]);
-	const keys = (event) => {
-		if (event.key === "Escape") {
-			setParams({ q: "" });
-			input.current?.blur();
-		} else if (event.key === "Enter" || event.key === "ArrowDown") {
-			event.preventDefault();
-			input.current?.closest(".list")?.querySelector(".row a.open")?.focus();
-		}
-	};
-	return a("div", {
-		class: "toolbar",
-		children: [
-			a("label", {
-				class: "filter",
-				children: [
-					a("svg", {
-						viewBox: "0 0 16 16",
-						width: "16",
-						height: "16",
-						"aria-hidden": "true",
-						children: a("path", {
-							class: "line",
-							d: "M11 11l3 3M7 2.500a4.500 4.500 0 1 1 0 9a4.500 4.500 0 0 1 0-9z"
-						})
-					}),
-					a("input", {
-						ref: input,
-						type: "search",
-						value: props.query,
-						"aria-label": `Filter ${props.name}`,
-						placeholder: props.hint ?? "Filter",
-						onInput: (e) => setParams({ q: e.currentTarget.value }),
-						onKeyDown: keys,
-						autocomplete: "off",
-						spellcheck: false
-					}),
-					a("kbd", {
-						"aria-hidden": "true",
-						children: "/"
-					})
-				]
-			}),
-			a("span", {
-				class: "count",
-				role: "status",
-				children: [props.shown < props.all && `${props.shown.toLocaleString("en")} of `, count(props.all, props.name.replace(/s$/, ""), props.name)]
-			}),
-			a("span", { class: "space" }),
-			props.children
-		]
-	});
-}
-function Head({ columns, order }) {
-	const by = order.replace(/^-/, "");
-	const down = order.startsWith("-");
-	const click = (c) => setParams({ sort: c.id === by ? down ? c.id : `-${c.id}` : `${c.first === -1 ? "-" : ""}${c.id}` });
-	return a("div", {
-		role: "row",
-		class: "head",
-		"aria-rowindex": 1,
-		children: columns.map((c) => a("div", {
-			role: "columnheader",
-			class: c.right ? "right" : void 0,
-			"aria-sort": c.id !== by ? void 0 : down ? "descending" : "ascending",
-			children: c.sort ? a("button", {
-				type: "button",
-				"aria-label": c.title || c.id,
-				onClick: () => click(c),
-				children: [c.title, a("span", {
-					"aria-hidden": "true",
-					class: "arrow",
-					children: c.id === by ? down ? "↓" : "↑" : ""
-				})]
-			}) : c.title || a("span", {
-				class: "spoken",
-				children: c.id
-			})
-		}, c.id))
-	});
-}
-function Bar({ open, actions, row }) {
-	return a("div", {
-		class: "hints",
-		children: [
-			a("span", {
-				"aria-hidden": "true",
-				children: [
-					a("kbd", { children: "↑" }),
-					a("kbd", { children: "↓" }),
-					" move"
-				]
-			}),
-			open && a("span", {
-				"aria-hidden": "true",
-				children: [a("kbd", { children: "↵" }), " open"]
-			}),
-			actions.map((a$3) => a("button", {
-				type: "button",
-				disabled: row === void 0 || !(a$3.when?.(row) ?? true),
-				onClick: () => row !== void 0 && a$3.run(row),
-				children: [
-					a("kbd", {
-						"aria-hidden": "true",
-						children: a$3.key === "Delete" ? "Del" : a$3.key
-					}),
-					" ",
-					a$3.label
-				]
-			}, a$3.key)),
-			a("span", {
-				"aria-hidden": "true",
-				children: [a("kbd", { children: "?" }), " all keys"]
-			})
-		]
-	});
-}
-function useSelection(props, ids, box, height) {
-	const [id, set] = s("");
-	const focus = _("");
-	const move = (step) => {
-		const at = ids.indexOf(id);
-		const next = ids[Math.max(0, Math.min(ids.length - 1, at < 0 ? step > 0 ? 0 : ids.length - 1 : at + step))];
-		if (next === void 0 || !box.current) return;
-		focus.current = next;
-		reveal(box.current, ids.indexOf(next), height);
-		set(next);
-	};
-	d(() => {
-		if (!focus.current) return;
-		const row = box.current?.querySelector(`[data-id="${CSS.escape(focus.current)}"]`);
-		if (!row) return;
-		focus.current = "";
-		(row.querySelector("a.open") ?? row).focus({ preventScroll: true });
-	});
-	const page = Math.max(1, Math.floor((box.current?.clientHeight ?? 0) / height) - 2);
-	const selected = () => props.rows.get(id);
-	useKeys("Lists", [
-		{
-			key: "j",
-			label: "next row",
-			run: () => move(1)
-		},
-		{
-			key: "k",
-			label: "previous row",
-			run: () => move(-1)
-		},
-		{
-			key: "ArrowDown",
-			run: () => move(1)
-		},
-		{
-			key: "ArrowUp",
-			run: () => move(-1)
-		},
-		{
-			key: "PageDown",
-			run: () => move(page)
-		},
-		{
-			key: "PageUp",
-			run: () => move(-page)
-		},
-		{
-			key: "Home",
-			run: () => move(-1e400)
-		},
-		{
-			key: "End",
-			run: () => move(1e400)
-		},
-		{
-			key: "Enter",
-			label: "open",
-			run: () => {
-				const row = selected();
-				if (row && props.href) go(props.href(row));
-			}
-		},
-		...(props.actions ?? []).map((a) => ({
-			key: a.key,
-			label: a.label,
-			run: () => {
-				const row = selected();
-				if (row && (a.when?.(row) ?? true)) a.run(row);
-			}
-		}))
-	]);
-	return {
-		id,
-		set
-	};
-}
-function reveal(box, index, height) {
-	const head = box.querySelector(".head")?.offsetHeight ?? 0;
-	const top = index * height;
-	const room = box.clientHeight - head;
-	if (top < box.scrollTop) box.scrollTop = top;
-	else if (top + height > box.scrollTop + room) box.scrollTop = top + height - room;
-}
-function useWidth(element) {
-	const [width, setWidth] = s(innerWidth);
-	y(() => {
-		if (!element.current) return;
-		const resized = new ResizeObserver(([entry]) => setWidth(Math.round(entry?.contentRect.width ?? 0)));
-		resized.observe(element.current);
-		return () => resized.disconnect();
-	}, [element.current]);
-	return width;
-}
-// src/screens/nodes.tsx
-function nodeKind(node) {
-	if (node.State !== "ready") return node.State === "unknown" ? "waiting" : "failed";
-	return node.Availability === "active" ? "running" : "off";
-}
-function nodeWord(node) {
-	if (node.State !== "ready") return node.State ?? "unknown";
-	return node.Availability === "drain" ? "drained" : node.Availability === "pause" ? "paused" : "ready";
-}
-function taskCount(node) {
-	let sum = 0;
-	for (const task of store.tasksOn(node.ID).values()) if (!ended(task) && wanted(task)) sum += 1;
-	return sum;
-}
-var role = (n) => n.Leader ? "leader" : n.Role ?? "worker";
-var cpuShare = (n) => (store.nodeLoad.get(n.ID)?.[0] ?? 0) / (n.Cpus || 1);
-var memoryShare = (n) => (store.nodeLoad.get(n.ID)?.[1] ?? 0) / (n.Memory || 1);
-var COLUMNS$1 = [
-	{
-		id: "state",
-		title: "",
-		width: "16px",
-		cell: (n) => a(Mark, {
-			kind: nodeKind(n),
-			label: nodeWord(n)
-		}),
-		sort: (n) => [
-			"failed",
-			"waiting",
-			"off",
-			"running"
-		].indexOf(nodeKind(n))
-	},
-	{
-		id: "name",
-		title: "Name",
-		width: "minmax(8rem, 2fr)",
-		cell: (n) => a("b", { children: n.Name }),
-		sort: (n) => n.Name
-	},
-	{
-		id: "status",
-		title: "State",
-		width: "minmax(7rem, 1.5fr)",
-		cell: (n) => a(State, { node: n }),
-		sort: nodeWord
-	},
-	{
-		id: "role",
-		title: "Role",
-		width: "5.5rem",
-		cell: (n) => a("span", {
-			class: n.Role === "manager" ? void 0 : "soft",
-			children: role(n)
-		}),
-		sort: (n) => [
-			"leader",
-			"manager",
-			"observer",
-			"worker"
-		].indexOf(role(n))
-	},
-	{
-		id: "tasks",
-		title: "Tasks",
-		width: "4rem",
-		right: true,
-		first: -1,
-		cell: (n) => taskCount(n),
-		sort: taskCount
-	},
-	{
-		id: "cpu",
-		title: "CPU",
-		width: "9rem",
-		drop: 1,
-		first: -1,
-		cell: (n) => store.nodeLoad.has(n.ID) && a(Meter, {
-			share: cpuShare(n),
-			text: percent(cpuShare(n))
-		}),
-		sort: cpuShare
-	},
-	{
-		id: "memory",
-		title: "Memory",
-		width: "12rem",
-		first: -1,
-		drop: 3,
-		cell: (n) => store.nodeLoad.has(n.ID) && a(Meter, {
-			share: memoryShare(n),
-			text: `${bytes(store.nodeLoad.get(n.ID)?.[1] ?? 0)} of ${bytes(n.Memory ?? 0)}`
-		}),
-		sort: memoryShare
-	},
-	{
-		id: "address",
-		title: "Address",
-		width: "minmax(7rem, 1fr)",
-		drop: 5,
-		cell: (n) => a("span", {
-			class: "soft",
-			children: n.Address
-		}),
-		sort: (n) => n.Address ?? ""
-	},
-	{
-		id: "version",
-		title: "Version",
-		width: "5rem",
-		drop: 4,
-		cell: (n) => a("span", {
-			class: "soft",
-			children: n.Version
-		}),
-		sort: (n) => n.Version ?? ""
-	}
-];
-function State({ node }) {
-	const kind = nodeKind(node);
-	if (kind === "running") return a("span", {
-		class: "soft",
-		children: "ready"
-	});
-	return a("span", {
-		class: kind === "off" ? void 0 : kind,
-		children: [nodeWord(node), node.State !== "ready" && a($, { children: [" for ", a(Ago, {
-			time: node.Since,
-			ago: false
-		})] })]
-	});
-}
-var ACTIONS$1 = [
-	{
-		key: "d",
-		label: "drain",
-		run: (n) => setAvailability(n, "drain"),
-		when: (n) => n.Availability !== "drain"
-	},
-	{
-		key: "p",
-		label: "pause",
-		run: (n) => setAvailability(n, "pause"),
-		when: (n) => n.Availability !== "pause"
-	},
-	{
-		key: "a",
-		label: "activate",
-		run: (n) => setAvailability(n, "active"),
-		when: (n) => n.Availability !== "active"
-	},
-	{
-		key: "Delete",
-		label: "remove",
-		run: removeNode,
-		when: (n) => n.State !== "ready"
-	}
-];
-function addHost() {
-	openDialog("Add a host", (close) => a($, { children: [
-		a("h2", { children: "Add a host" }),
-		a("p", { children: "Install Skep on it over SSH and let it join:" }),
-		a(Copy, { text: "skep host add root@10.0.0.2" }),
-		a("p", { children: "Or print the command to run on a host that already has an engine:" }),
-		a(Copy, { text: "docker swarm join-token worker" }),
-		a("div", {
-			class: "buttons",
-			children: a("button", {
-				type: "button",
-				ref: first,
-				onClick: close,
-				children: "Close"
-			})
-		})
-	] }));
-}
-function Nodes() {
-	const version = useStore("Nodes", "Tasks", "Load");
-	return a(List, {
-		name: "nodes",
-		rows: store.Nodes,
-		version,
-		columns: COLUMNS$1,
-		sort: "role",
-		urgent: (n) => n.State !== "ready",
-		href: (n) => href("nodes", n.Name),
-		label: (n) => n.Name,
-		actions: mayChange() ? ACTIONS$1 : [],
-		tools: mayChange() && a("button", {
-			type: "button",
-			onClick: addHost,
-			children: "Add a host…"
-		}),
-		fields: (n) => ({
-			name: n.Name,
-			role: role(n),
-			state: [nodeWord(n), n.State ?? ""],
-			address: n.Address ?? "",
-			version: n.Version ?? "",
-			label: Object.entries(n.Labels ?? {}).map(([k, v]) => `${k}=${v}`)
-		}),
-		hint: "Filter: name, label:zone=a",
-		small: (n) => a($, { children: [a("span", {
-			class: "line1",
-			children: [
-				a(Mark, {
-					kind: nodeKind(n),
-					label: ""
-				}),
-				a("b", { children: n.Name }),
-				a("span", {
-					class: "soft",
-					children: role(n)
-				})
-			]
-		}), a("span", {
-			class: "line2",
-			children: [
-				a(State, { node: n }),
-				" · ",
-				taskCount(n),
-				" tasks",
-				store.nodeLoad.has(n.ID) && ` · ${percent(cpuShare(n))} CPU · ${percent(memoryShare(n))} memory`
-			]
-		})] }),
-		empty: a("h1", { children: "No nodes" })
-	});
-}
 // src/service/changes.tsx
+var networkName = (id) => store.Networks.get(id)?.Name ?? id;
+var NAMES$1 = {
+	network: networkName,
+	node: nodeName
+};
 function Changes({ list, none }) {
 	if (list.length === 0) return a("p", {
 		class: "soft",
@@ -3558,13 +3579,11 @@ function Changes({ list, none }) {
 	return a("table", {
 		class: "d-changes",
 		"aria-label": "Changes",
-		children: a("tbody", { children: list.map((c) => a("tr", { children: [a("th", {
+		children: a("tbody", { children: list.map((c, i) => a("tr", { children: [a("th", {
 			scope: "row",
-			children: [!c.name.startsWith(c.group.toLowerCase()) && a("span", {
-				class: "faint",
-				children: [c.group.toLowerCase(), " "]
-			}), c.name]
+			children: c.name
 		}), a("td", { children: [
+			c.note,
 			c.old && a("del", { children: c.old }),
 			c.old && c.new && a("span", {
 				class: "faint",
@@ -3572,67 +3591,8 @@ function Changes({ list, none }) {
 				children: " → "
 			}),
 			c.new && a("ins", { children: c.new })
-		] })] }, `${c.group} ${c.name}`)) })
+		] })] }, `${c.name} ${i}`)) })
 	});
-}
-// src/actions/spec.ts
-function at(value, ...path) {
-	let found = value;
-	for (const name of path) found = found && typeof found === "object" ? found[name] : void 0;
-	return found;
-}
-function text(value) {
-	return value === void 0 || value === null ? "" : String(value);
-}
-function put(value, path, next) {
-	const [name = "", ...rest] = path;
-	const inner = value[name];
-	const object = inner && typeof inner === "object" ? inner : {};
-	return {
-		...value,
-		[name]: rest.length > 0 ? put(object, rest, next) : next
-	};
-}
-function scaled(spec, count) {
-	return put(spec, [
-		"Mode",
-		"Replicated",
-		"Replicas"
-	], count);
-}
-function image(spec) {
-	return text(at(spec, "TaskTemplate", "ContainerSpec", "Image"));
-}
-function withImage(spec, name) {
-	const changed = put(spec, [
-		"TaskTemplate",
-		"ContainerSpec",
-		"Image"
-	], name);
-	const placement = at(changed, "TaskTemplate", "Placement");
-	if (at(placement, "Platforms") === void 0) return changed;
-	const { Platforms: _, ...rest } = placement;
-	return put(changed, ["TaskTemplate", "Placement"], rest);
-}
-function restarted(spec) {
-	return put(spec, ["TaskTemplate", "ForceUpdate"], Number(at(spec, "TaskTemplate", "ForceUpdate") ?? 0) + 1);
-}
-function withLabel(spec, name, value) {
-	const { [name]: _, ...others } = spec["Labels"] ?? {};
-	return {
-		...spec,
-		Labels: value ? {
-			...others,
-			[name]: value
-		} : others
-	};
-}
-function shortImage(name) {
-	return name.replace(/@sha256:[0-9a-f]+$/, "");
-}
-function tagged(name) {
-	const last = name.slice(name.lastIndexOf("/") + 1);
-	return /[:@]/.test(last) ? name : `${name}:latest`;
 }
 // src/service/facts.ts
 var DEFAULT_PERIOD = 5e9;
@@ -3701,13 +3661,13 @@ function facts(spec, network = (id) => id) {
 	others(r, r.rest, "");
 	return r.facts;
 }
-var CONTAINER = ["TaskTemplate", "ContainerSpec"];
+var CONTAINER$1 = ["TaskTemplate", "ContainerSpec"];
 function container(r) {
-	const take = (name) => r.take(...CONTAINER, name);
+	const take = (name) => r.take(...CONTAINER$1, name);
 	const group = "Container";
 	r.add(group, "image", shortImage(text(take("Image"))));
-	r.add(group, "command", words(r.list(...CONTAINER, "Command")));
-	r.add(group, "arguments", words(r.list(...CONTAINER, "Args")));
+	r.add(group, "command", words(r.list(...CONTAINER$1, "Command")));
+	r.add(group, "arguments", words(r.list(...CONTAINER$1, "Args")));
 	r.add(group, "working directory", take("Dir"));
 	r.add(group, "user", take("User"));
 	r.add(group, "hostname", take("Hostname"));
@@ -3717,7 +3677,7 @@ function container(r) {
 	r.add(group, "stop signal", take("StopSignal"));
 	const grace = take("StopGracePeriod");
 	r.add(group, "stop grace period", grace === void 0 ? "" : period(grace));
-	for (const entry of r.list(...CONTAINER, "Env")) {
+	for (const entry of r.list(...CONTAINER$1, "Env")) {
 		const [name = "", ...value] = text(entry).split("=");
 		r.add("Environment", name, value.join("=") || "\"\"");
 	}
@@ -3769,7 +3729,7 @@ function access(r, network) {
 		const aliases = at(entry, "Aliases");
 		r.add(group, `network ${network(text(at(entry, "Target")))}`, Array.isArray(aliases) && aliases.length > 0 ? `as ${aliases.join(", ")}` : "connected");
 	}
-	for (const host of r.list(...CONTAINER, "Hosts")) r.add(group, `host ${text(host).split(/\s+/)[1] ?? ""}`, text(host).split(/\s+/)[0]);
+	for (const host of r.list(...CONTAINER$1, "Hosts")) r.add(group, `host ${text(host).split(/\s+/)[1] ?? ""}`, text(host).split(/\s+/)[0]);
 }
 function resources(r) {
 	for (const [key, word] of [["Reservations", "reservation"], ["Limits", "limit"]]) {
@@ -3781,12 +3741,12 @@ function resources(r) {
 }
 function files(r) {
 	const group = "Files";
-	for (const mount of r.list(...CONTAINER, "Mounts")) {
+	for (const mount of r.list(...CONTAINER$1, "Mounts")) {
 		const source = text(at(mount, "Source") || (at(mount, "Type") === "volume" ? "a new volume" : ""));
 		const write = at(mount, "ReadOnly") ? ", read-only" : "";
 		r.add(group, `mount ${text(at(mount, "Target"))}`, `${text(at(mount, "Type") || "bind")} ${source.replace(/^(sha256:\w{12})\w+$/, "$1")}`.trim() + write);
 	}
-	for (const [key, kind] of [["Secrets", "Secret"], ["Configs", "Config"]]) for (const entry of r.list(...CONTAINER, key)) {
+	for (const [key, kind] of [["Secrets", "Secret"], ["Configs", "Config"]]) for (const entry of r.list(...CONTAINER$1, key)) {
 		const name = text(at(entry, `${kind}Name`));
 		r.add(group, `${kind.toLowerCase()} ${name}`, `as ${text(at(entry, "File", "Name") || name)}`);
 	}
@@ -3803,7 +3763,7 @@ function rollout(r, group, key) {
 	r.add(group, "monitoring period", period(Monitor || DEFAULT_PERIOD));
 }
 function health(r) {
-	const check = r.take(...CONTAINER, "Healthcheck");
+	const check = r.take(...CONTAINER$1, "Healthcheck");
 	if (!check) return;
 	const test = Array.isArray(check["Test"]) ? check["Test"] : [];
 	r.add("Health check", "command", test[0] === "NONE" ? "none" : test[0] === "CMD-SHELL" ? test[1] : words(test.slice(1)));
@@ -3824,26 +3784,184 @@ function others(r, value, path) {
 	}
 	for (const [name, inner] of Object.entries(value)) others(r, inner, path ? `${path}.${name}` : name);
 }
-function changes(old, next) {
-	const key = (f) => `${f.group}\0${f.name}`;
-	const before = new Map(old.map((f) => [key(f), f]));
-	const after = new Set(next.map(key));
-	const out = [];
-	for (const fact of next) {
-		const was = before.get(key(fact))?.value ?? "";
-		if (was !== fact.value) out.push({
-			group: fact.group,
-			name: fact.name,
-			old: was,
-			new: fact.value
+// src/service/differences.ts
+var CONTAINER = ["TaskTemplate", "ContainerSpec"];
+var INTERNAL = /^com\.(docker\.stack|skep)\.(?!shared-paths$|can-be-busy$)/;
+var HASH = /[_-][0-9a-f]{8}$/;
+var DIGEST = "com.skep.up.files";
+var SENT = "a file of the project";
+var FILE_CHANGED = "has changed";
+var KEYS = {
+	Container: ["", {
+		command: "entrypoint",
+		arguments: "command",
+		"working directory": "working_dir",
+		"init process": "init",
+		"read-only": "read_only",
+		terminal: "tty"
+	}],
+	Environment: ["environment: "],
+	Scale: ["deploy.", {
+		"spread over": "placement.preferences",
+		"max replicas per node": "placement.max_replicas_per_node",
+		restart: "restart_policy"
+	}],
+	Network: ["", { "addresses in DNS": "deploy.endpoint_mode" }],
+	Resources: ["deploy.resources.", {
+		"CPU limit": "limits.cpus",
+		"memory limit": "limits.memory",
+		"CPU reservation": "reservations.cpus",
+		"memory reservation": "reservations.memory"
+	}],
+	Update: ["deploy.update_config.", {
+		"on failure": "failure_action",
+		"monitoring period": "monitor"
+	}],
+	Rollback: ["deploy.rollback_config.", {
+		"on failure": "failure_action",
+		"monitoring period": "monitor"
+	}],
+	"Health check": ["healthcheck.", { command: "test" }],
+	Labels: ["deploy.labels: "],
+	"Container labels": ["labels: "]
+};
+var LISTS = {
+	port: "ports",
+	network: "networks",
+	host: "extra_hosts",
+	constraint: "deploy.placement.constraints"
+};
+var FIELDS = {
+	CapabilityAdd: "cap_add",
+	CapabilityDrop: "cap_drop",
+	Groups: "group_add",
+	OpenStdin: "stdin_open",
+	"DNSConfig.Nameservers": "dns",
+	"DNSConfig.Search": "dns_search",
+	"DNSConfig.Options": "dns_opt",
+	"LogDriver.Name": "logging.driver",
+	"Resources.Limits.Pids": "deploy.resources.limits.pids",
+	PidMode: "pid",
+	IpcMode: "ipc",
+	UTSMode: "uts"
+};
+var MAPS = {
+	"LogDriver.Options": "logging.options",
+	Sysctls: "sysctls",
+	Annotations: "annotations",
+	Tmpfs: "tmpfs"
+};
+function keyOf(group, name) {
+	if (group === "Other") {
+		const field = name.replace(/^TaskTemplate\.(ContainerSpec\.)?(HostConfig\.)?/, "");
+		const map = Object.keys(MAPS).find((start) => field.startsWith(`${start}.`));
+		if (map) return `${MAPS[map]}: ${field.slice(map.length + 1)}`;
+		return field.startsWith("Privileges.") ? `security_opt: ${field.slice(11)}` : FIELDS[field] ?? field.replace(/([a-z])([A-Z])/g, "$1_$2").toLowerCase();
+	}
+	const [start = "", names = {}] = KEYS[group] ?? [];
+	if (start.endsWith(": ")) return start + name;
+	const [word = "", item] = name.split(/ (.*)/);
+	return LISTS[word] ? `${LISTS[word]}: ${item}` : start + (names[name] ?? name.replaceAll(" ", "_"));
+}
+function settings(spec, names) {
+	const labels = spec["Labels"] ?? {};
+	const stack = labels["com.docker.stack.namespace"];
+	const own = (name) => stack && name.startsWith(`${stack}_`) ? name.slice(stack.length + 1) : name;
+	const added = labels["com.skep.protect"]?.split(",") ?? [];
+	const found = new Map();
+	for (const { group, name, value } of facts(spec, (id) => own(names.network?.(id) ?? id))) {
+		if (group === "Files" || (group === "Labels" || group === "Container labels") && INTERNAL.test(name) || group === "Labels" && added.includes(name)) continue;
+		const tie = name === "constraint node.id" && /^node\.id==(\w+)$/.exec(value)?.[1];
+		found.set(tie ? "tied to node" : keyOf(group, name), { value: tie ? names.node?.(tie) ?? tie : value });
+	}
+	const digest = image(spec).includes("sha256:") ? image(spec) : "";
+	found.set("image", {
+		value: digest.startsWith("sha256:") ? labels["com.docker.stack.image"] ?? "an image without a name" : shortImage(image(spec)),
+		content: digest,
+		changed: "another image with the same name"
+	});
+	const protection = [added.includes("skep.volume.copies") && "standby", added.some((label) => label.startsWith("skep.backup")) && `backups in ${labels["skep.backup.to"]}`];
+	found.set("skep protect", { value: protection.filter(Boolean).join(", ") });
+	found.set("skep stack stop", { value: labels["com.skep.stopped"] === void 0 ? "" : "stopped" });
+	mounts(spec, sentFiles(labels), own, found);
+	for (const kind of ["Secret", "Config"]) for (const entry of list(spec, `${kind}s`)) {
+		const name = text(at(entry, `${kind}Name`));
+		const target = text(at(entry, "File", "Name") || name);
+		found.set(`${kind.toLowerCase()}s: ${target}`, {
+			value: own(name).replace(HASH, ""),
+			content: name,
+			changed: "its content has changed"
 		});
 	}
-	for (const fact of old) if (!after.has(key(fact))) out.push({
-		group: fact.group,
-		name: fact.name,
-		old: fact.value,
-		new: ""
-	});
+	return found;
+}
+function list(spec, field) {
+	const value = at(spec, ...CONTAINER, field);
+	return Array.isArray(value) ? value : [];
+}
+function sentFiles(labels) {
+	try {
+		return JSON.parse(labels["com.skep.up.sources"] ?? "[]");
+	} catch {
+		return [];
+	}
+}
+function mounts(spec, sent, own, found) {
+	for (const mount of list(spec, "Mounts")) {
+		const [type, source, target] = [
+			"Type",
+			"Source",
+			"Target"
+		].map((field) => text(at(mount, field)));
+		const mode = at(mount, "ReadOnly") ? ", read-only" : "";
+		if (type === "image" && source.startsWith("sha256:")) {
+			const file = at(sent, text(at(mount, "ImageOptions", "Subpath")));
+			found.set(`volumes: ${target}`, {
+				value: text(at(file, 0)) || SENT,
+				content: text(at(file, 1)) || source,
+				changed: FILE_CHANGED
+			});
+		} else if (type === "volume") {
+			const part = text(at(mount, "VolumeOptions", "Subpath"));
+			const name = !source || source.startsWith(`${text(spec["Name"])}-`) && /-[0-9a-f]{8}(-\{\{.*)?$/.test(source) ? "a volume without a name" : own(source).replace(HASH, "");
+			found.set(`volumes: ${target}`, {
+				value: name + (part && `/${part}`) + mode,
+				content: source,
+				changed: "another directory with the same name"
+			});
+		} else found.set(`volumes: ${target}`, { value: (source || type) + mode });
+	}
+}
+function differences(old, next, names = {}) {
+	const [before, after] = [old ? settings(old, names) : new Map(), settings(next, names)];
+	const out = [];
+	for (const name of new Set([...after.keys(), ...before.keys()])) {
+		const [was, is] = [before.get(name), after.get(name)];
+		if (was?.changed === FILE_CHANGED && is?.changed === FILE_CHANGED && [was.value, is.value].includes(SENT)) {
+			const file = is.value === SENT ? was.value : is.value;
+			if (at(old, "Labels", DIGEST) !== at(next, "Labels", DIGEST)) out.push({
+				name: file === SENT ? name : file,
+				old: "",
+				new: "",
+				note: "this file or another one of the service has changed"
+			});
+		} else if ((was?.value ?? "") !== (is?.value ?? "")) out.push({
+			name,
+			old: was?.value ?? "",
+			new: is?.value ?? ""
+		});
+		else if (was?.content && is?.content && was.content !== is.content) out.push(is.changed === FILE_CHANGED ? {
+			name: is.value,
+			old: "",
+			new: "",
+			note: FILE_CHANGED
+		} : {
+			name,
+			old: "",
+			new: "",
+			note: `${name.endsWith(` ${is.value}`) ? "" : `${is.value}: `}${is.changed}`
+		});
+	}
 	return out;
 }
 // src/actions/update.ts
@@ -3903,7 +4021,6 @@ async function pinned(spec, name) {
 }
 // src/actions/service.tsx
 var MAX_FORECAST = 1e4;
-var ScaleNote = later$1(details$1, (m) => m.ScaleNote, true);
 function canScale(row) {
 	return (row.Mode ?? "replicated") === "replicated";
 }
@@ -4076,7 +4193,6 @@ function Back({ row, close, service }) {
 		const before = await rollBackNow(row.ID);
 		await offerUndo(row, `${row.Name} is being rolled back.`, before);
 	};
-	const network = (id) => store.Networks.get(id)?.Name ?? id;
 	return a(Confirm, {
 		title: `Roll back ${row.Name}?`,
 		label: "Roll back",
@@ -4086,7 +4202,7 @@ function Back({ row, close, service }) {
 		command: docker("service", "rollback", row.Name),
 		children: previous ? a($, { children: [
 			a(Changes, {
-				list: changes(facts(service.Spec, network), facts(previous, network)),
+				list: differences(service.Spec, previous, NAMES$1),
 				none: "The previous settings are the same. Rolling back replaces all tasks."
 			}),
 			a(Pace, {
@@ -4143,805 +4259,6 @@ function removeService(row, then) {
 		} })]
 	}));
 }
-// src/terminal/open.ts
-function terminalUrl(task) {
-	return href("terminal", task);
-}
-function openTerminal(task) {
-	window.open(terminalUrl(task), `skep-shell-${task}`);
-}
-// src/parts/spark.tsx
-var WIDTH = 48;
-var HEIGHT = 16;
-function Spark({ values }) {
-	if (values.length < 3) return null;
-	const top = Math.max(.1, 1.25 * Math.max(...values));
-	const points = values.map((v, i) => `${(i / (values.length - 1) * WIDTH).toFixed(1)},${(15 - v / top * 14).toFixed(1)}`);
-	return a("svg", {
-		class: "spark",
-		width: WIDTH,
-		height: HEIGHT,
-		viewBox: `0 0 ${WIDTH} ${HEIGHT}`,
-		"aria-hidden": "true",
-		children: a("polyline", { points: points.join(" ") })
-	});
-}
-// src/screens/services.tsx
-var Traits = later$1(details$1, (m) => m.ListedTraits, true);
-var COLUMNS = [
-	{
-		id: "state",
-		title: "",
-		width: "16px",
-		cell: (s) => a(Mark, { kind: store.summary(s.ID).kind }),
-		sort: (s) => SEVERITY.indexOf(store.summary(s.ID).kind)
-	},
-	{
-		id: "name",
-		title: "Name",
-		width: "minmax(11rem, 2fr)",
-		cell: (s) => a("b", { children: s.Name }),
-		sort: (s) => s.Name
-	},
-	{
-		id: "replicas",
-		title: "Replicas",
-		width: "5.5rem",
-		right: true,
-		first: -1,
-		cell: (s) => a(Replicas, { summary: store.summary(s.ID) }),
-		sort: (s) => store.summary(s.ID).target
-	},
-	{
-		id: "condition",
-		title: "State",
-		width: "minmax(14rem, 5fr)",
-		cell: (s) => a(Condition, { service: s }),
-		sort: (s) => trouble(store.summary(s.ID)) || "~"
-	},
-	{
-		id: "updated",
-		title: "Last update",
-		width: "7.5rem",
-		first: -1,
-		drop: 2,
-		cell: (s) => a(Ago, { time: s.Updated }),
-		sort: (s) => s.Updated ?? 0
-	},
-	{
-		id: "image",
-		title: "Image",
-		width: "minmax(9rem, 2fr)",
-		drop: 4,
-		cell: (s) => a("span", {
-			class: "soft",
-			children: s.Image
-		}),
-		sort: (s) => s.Image ?? ""
-	},
-	{
-		id: "ports",
-		title: "Ports",
-		width: "minmax(6rem, 1fr)",
-		drop: 5,
-		cell: (s) => (s.Ports ?? []).map((p) => p.replace("/tcp", "")).join(", "),
-		sort: (s) => s.Ports?.[0] ?? ""
-	},
-	{
-		id: "cpu",
-		title: "CPU",
-		width: "7.5rem",
-		right: true,
-		first: -1,
-		drop: 3,
-		cell: (s) => a(Cpu, { id: s.ID }),
-		sort: (s) => store.usage(s.ID)?.[0] ?? -1
-	},
-	{
-		id: "memory",
-		title: "Memory",
-		width: "5.5rem",
-		right: true,
-		first: -1,
-		drop: 3,
-		cell: (s) => a(Memory, { id: s.ID }),
-		sort: (s) => store.usage(s.ID)?.[1] ?? -1
-	}
-];
-var ACTIONS = [
-	{
-		key: "s",
-		label: "scale",
-		run: (s) => scaleService(s),
-		when: canScale
-	},
-	{
-		key: "u",
-		label: "update",
-		run: (s) => updateImage(s)
-	},
-	{
-		key: "r",
-		label: "roll back",
-		run: rollBack,
-		when: (s) => !!s.CanRollBack
-	},
-	{
-		key: "x",
-		label: "shell",
-		run: shell
-	}
-];
-var VIEWS = [{
-	key: "l",
-	label: "logs",
-	run: (s) => go(`${href("services", s.Name)}?tab=logs`)
-}, {
-	key: "w",
-	label: "why",
-	run: (s) => go(`${href("services", s.Name)}?tab=why`)
-}];
-function shell(service) {
-	const task = [...store.tasksOf(service.ID).values()].find((t) => t.State === "running" && wanted(t));
-	if (task) openTerminal(task.ID);
-	else toast(`No task of ${service.Name} runs at present.`);
-}
-function Services({ rows = store.Services }) {
-	return a(List, {
-		name: "services",
-		rows,
-		version: useStore("Services", "Tasks", "Load"),
-		columns: COLUMNS,
-		sort: "name",
-		urgent: (s) => bad(store.summary(s.ID).kind),
-		href: (s) => href("services", s.Name),
-		label: (s) => s.Name,
-		actions: mayChange() ? [...VIEWS, ...ACTIONS] : VIEWS,
-		fields: (s) => ({
-			name: s.Name,
-			stack: s.Stack ?? "",
-			image: s.Image ?? "",
-			port: s.Ports ?? [],
-			state: states(store.summary(s.ID))
-		}),
-		hint: "Filter: name, state:bad, stack:shop",
-		small: (s) => a(Small, { service: s }),
-		empty: a(FirstService, {})
-	});
-}
-function states(s) {
-	return [
-		WORDS[s.kind],
-		bad(s.kind) ? "bad" : "ok",
-		s.update ? "updating" : ""
-	];
-}
-function Replicas({ summary }) {
-	return a("span", {
-		class: summary.running < summary.target ? "strong" : void 0,
-		children: [
-			summary.running,
-			"/",
-			summary.target
-		]
-	});
-}
-function Cpu({ id }) {
-	const usage = store.usage(id);
-	return usage ? a($, { children: [
-		a(Spark, { values: store.history.get(id) ?? [] }),
-		" ",
-		a("span", {
-			class: "figure",
-			children: percent(usage[0])
-		})
-	] }) : a("span", {
-		class: "faint",
-		children: "–"
-	});
-}
-function Memory({ id }) {
-	const usage = store.usage(id);
-	return usage ? a($, { children: bytes(usage[1]) }) : a("span", {
-		class: "faint",
-		children: "–"
-	});
-}
-function Condition({ service }) {
-	const s = store.summary(service.ID);
-	const reason = trouble(s);
-	if (s.update) return a(News, { service });
-	return reason ? a("span", {
-		class: s.kind,
-		title: reason,
-		children: reason
-	}) : a(Traits, { id: service.ID });
-}
-function News({ service }) {
-	const s = store.summary(service.ID);
-	if (!s.update) return null;
-	const word = s.update.paused ? "update paused" : s.update.back ? "rolling back" : "updating";
-	return a("span", {
-		class: "news",
-		children: [a("progress", {
-			value: s.update.done,
-			max: s.target || 1,
-			"aria-label": word
-		}), a("span", {
-			class: s.update.paused ? "failed" : "starting",
-			children: [
-				word,
-				", ",
-				s.update.done,
-				" of ",
-				s.target
-			]
-		})]
-	});
-}
-function Small({ service }) {
-	const s = store.summary(service.ID);
-	return a($, { children: [a("span", {
-		class: "line1",
-		children: [
-			a(Mark, { kind: s.kind }),
-			a("b", { children: service.Name }),
-			a(Replicas, { summary: s })
-		]
-	}), a("span", {
-		class: "line2",
-		children: s.update ? a(News, { service }) : bad(s.kind) ? a("span", {
-			class: s.kind,
-			children: trouble(s)
-		}) : a(Traits, {
-			id: service.ID,
-			fallback: service.Image
-		})
-	})] });
-}
-// src/parts/tabs.tsx
-function Tabs({ name, tabs, children }) {
-	const open = tabs.find((t) => t.id === param("tab")) ?? tabs[0];
-	const select = (tab) => tab && setParams({
-		tab: tab === tabs[0] ? "" : tab.id,
-		q: "",
-		sort: ""
-	});
-	const keys = (event) => {
-		const step = event.key === "ArrowRight" ? 1 : event.key === "ArrowLeft" ? -1 : 0;
-		if (!step || !open) return;
-		event.preventDefault();
-		select(tabs[(tabs.indexOf(open) + step + tabs.length) % tabs.length]);
-		const list = event.currentTarget;
-		requestAnimationFrame(() => list.querySelector("[aria-selected=true]")?.focus());
-	};
-	return a($, { children: [a("div", {
-		class: "tabs",
-		role: "tablist",
-		"aria-label": name,
-		onKeyDown: keys,
-		children: [
-			tabs.map((t) => a("button", {
-				type: "button",
-				role: "tab",
-				id: `tab-${t.id}`,
-				"aria-selected": t === open,
-				"aria-controls": "tab-content",
-				tabIndex: t === open ? 0 : -1,
-				onClick: () => select(t),
-				children: [t.title, t.count !== void 0 && a("span", {
-					class: "number",
-					children: t.count.toLocaleString("en")
-				})]
-			}, t.id)),
-			a("span", { class: "space" }),
-			children
-		]
-	}), a("div", {
-		class: "panel",
-		role: "tabpanel",
-		id: "tab-content",
-		"aria-labelledby": `tab-${open?.id}`,
-		children: open?.content()
-	}, open?.id)] });
-}
-// src/screens/this-host.tsx
-var GATHER = 300;
-var RETRY = 5e3;
-function useList(path, type, keyOf, pick) {
-	const [state, setState] = s({
-		version: 0,
-		error: ""
-	});
-	const load = F(async () => {
-		try {
-			const rows = new Map(pick(await get(path)).map((row) => [keyOf(row), row]));
-			setState((old) => ({
-				rows,
-				version: old.version + 1,
-				error: ""
-			}));
-		} catch (error) {
-			setState((old) => ({
-				...old,
-				error: error instanceof Error ? error.message : String(error)
-			}));
-		}
-	}, [path]);
-	y(() => {
-		const abort = new AbortController();
-		let timer = 0;
-		const soon = (pause) => {
-			clearTimeout(timer);
-			timer = window.setTimeout(load, pause);
-		};
-		const follow = async () => {
-			load();
-			await stream(`/events?filters=${encodeURIComponent(JSON.stringify({ type: [type] }))}`, () => soon(GATHER), abort.signal).catch(() => {});
-			if (!abort.signal.aborted) timer = window.setTimeout(follow, RETRY);
-		};
-		follow();
-		return () => {
-			abort.abort();
-			clearTimeout(timer);
-		};
-	}, [load]);
-	return state;
-}
-var nameOf = (c) => (c.Names[0] ?? short(c.Id)).replace(/^\//, "");
-var portsOf = (c) => [...new Set((c.Ports ?? []).map((p) => `${p.PublicPort ? `${p.PublicPort}:` : ""}${p.PrivatePort}/${p.Type}`))].join(", ");
-function kindOf(c) {
-	if (c.State === "running") return /unhealthy/.test(c.Status) ? "failed" : "running";
-	if (c.State === "restarting") return "starting";
-	return c.State === "dead" || c.State === "exited" && !/\((0|137|143)\)/.test(c.Status) ? "failed" : "off";
-}
-var CONTAINERS = [
-	{
-		id: "state",
-		title: "",
-		width: "16px",
-		cell: (c) => a(Mark, {
-			kind: kindOf(c),
-			label: c.State
-		}),
-		sort: (c) => c.State
-	},
-	{
-		id: "name",
-		title: "Name",
-		width: "minmax(9rem, 2fr)",
-		cell: (c) => a(Name, { container: c }),
-		sort: nameOf
-	},
-	{
-		id: "image",
-		title: "Image",
-		width: "minmax(8rem, 2fr)",
-		cell: (c) => a("span", {
-			class: "soft",
-			children: c.Image.replace(/@sha256:.*/, "")
-		}),
-		sort: (c) => c.Image
-	},
-	{
-		id: "status",
-		title: "State",
-		width: "minmax(9rem, 2fr)",
-		cell: (c) => c.Status,
-		sort: (c) => c.Status
-	},
-	{
-		id: "ports",
-		title: "Ports",
-		width: "minmax(6rem, 1fr)",
-		drop: 3,
-		cell: portsOf,
-		sort: portsOf
-	},
-	{
-		id: "id",
-		title: "ID",
-		width: "7.5rem",
-		drop: 5,
-		cell: (c) => a("code", {
-			class: "faint",
-			children: short(c.Id)
-		})
-	}
-];
-function Name({ container }) {
-	const [, name = "", task = ""] = /^(.*?)(\.[a-z0-9]{25})?$/.exec(nameOf(container)) ?? [];
-	return a("span", {
-		title: nameOf(container),
-		children: [a("b", { children: name }), a("span", {
-			class: "faint",
-			children: task
-		})]
-	});
-}
-var IMAGES = [
-	{
-		id: "name",
-		title: "Name",
-		width: "minmax(10rem, 3fr)",
-		cell: (i) => i.RepoTags?.length ? a("b", { children: i.RepoTags.join(", ") }) : a("span", {
-			class: "faint",
-			children: "without a name"
-		}),
-		sort: (i) => i.RepoTags?.[0] ?? "~"
-	},
-	{
-		id: "size",
-		title: "Size",
-		width: "6rem",
-		right: true,
-		first: -1,
-		cell: (i) => bytes(i.Size),
-		sort: (i) => i.Size
-	},
-	{
-		id: "created",
-		title: "Built",
-		width: "8rem",
-		first: -1,
-		cell: (i) => a(Ago, { time: i.Created }),
-		sort: (i) => i.Created
-	},
-	{
-		id: "id",
-		title: "ID",
-		width: "7.5rem",
-		drop: 2,
-		cell: (i) => a("code", {
-			class: "faint",
-			children: short(i.Id)
-		})
-	}
-];
-var VOLUMES = [
-	{
-		id: "name",
-		title: "Name",
-		width: "minmax(10rem, 2fr)",
-		cell: (v) => a("b", { children: v.Name }),
-		sort: (v) => v.Name
-	},
-	{
-		id: "driver",
-		title: "Driver",
-		width: "6rem",
-		cell: (v) => a("span", {
-			class: "soft",
-			children: v.Driver
-		}),
-		sort: (v) => v.Driver
-	},
-	{
-		id: "created",
-		title: "Created",
-		width: "8rem",
-		first: -1,
-		cell: (v) => a(Ago, { time: v.CreatedAt }),
-		sort: (v) => seconds(v.CreatedAt)
-	},
-	{
-		id: "path",
-		title: "Directory",
-		width: "minmax(10rem, 3fr)",
-		drop: 3,
-		cell: (v) => a("span", {
-			class: "soft",
-			children: v.Mountpoint
-		}),
-		sort: (v) => v.Mountpoint
-	}
-];
-async function act(container, action) {
-	try {
-		await call("POST", `/containers/${container.Id}/${action}`);
-		toast(`${nameOf(container)}: ${action}ed`);
-	} catch (error) {
-		toast(error instanceof Error ? error.message : String(error), { bad: true });
-	}
-}
-function stop(c) {
-	confirmAction({
-		title: `Stop ${nameOf(c)}?`,
-		label: "Stop",
-		command: `docker stop ${nameOf(c)}`,
-		run: () => call("POST", `/containers/${c.Id}/stop`)
-	});
-}
-function remove(noun, command, name, path) {
-	confirmAction({
-		title: `Remove the ${noun} ${name}?`,
-		label: "Remove",
-		danger: true,
-		command: `docker ${command} ${name}`,
-		typed: noun === "volume" ? name : void 0,
-		run: () => call("DELETE", path)
-	});
-}
-var ofTask = (c) => !!c.Labels?.["com.docker.swarm.task.id"];
-var CONTAINER_ACTIONS = [
-	{
-		key: "s",
-		label: "start",
-		run: (c) => void act(c, "start"),
-		when: (c) => c.State !== "running" && !ofTask(c)
-	},
-	{
-		key: "r",
-		label: "restart",
-		run: (c) => void act(c, "restart"),
-		when: (c) => c.State === "running" && !ofTask(c)
-	},
-	{
-		key: "t",
-		label: "stop",
-		run: stop,
-		when: (c) => c.State === "running" && !ofTask(c)
-	},
-	{
-		key: "Delete",
-		label: "remove",
-		run: (c) => remove("container", "rm", nameOf(c), `/containers/${c.Id}`),
-		when: (c) => !ofTask(c)
-	}
-];
-var IMAGE_ACTIONS = [{
-	key: "Delete",
-	label: "remove",
-	run: (i) => remove("image", "rmi", i.RepoTags?.[0] ?? short(i.Id), `/images/${encodeURIComponent(i.RepoTags?.[0] ?? i.Id)}`)
-}];
-var VOLUME_ACTIONS = [{
-	key: "Delete",
-	label: "remove",
-	run: (v) => remove("volume", "volume rm", v.Name, `/volumes/${encodeURIComponent(v.Name)}`)
-}];
-var NO_CONTAINERS = new Map();
-function ThisHost() {
-	const containers = useList("/containers/json?all=1", "container", (c) => c.Id, (body) => body);
-	const images = useList("/images/json", "image", (i) => i.Id, (body) => body);
-	const volumes = useList("/volumes", "volume", (v) => v.Name, (body) => body.Volumes ?? []);
-	const change = isAdmin();
-	const error = containers.error || images.error || volumes.error;
-	const busy = (list, content) => list.rows ? content() : a("div", {
-		class: "empty",
-		"aria-busy": !error
-	});
-	return a($, { children: [error && a("p", {
-		class: "notice bad",
-		role: "alert",
-		children: error
-	}), a(Tabs, {
-		name: "Objects of this host",
-		tabs: [
-			{
-				id: "containers",
-				title: "Containers",
-				count: containers.rows?.size,
-				content: () => busy(containers, () => a(List, {
-					name: "containers",
-					rows: containers.rows ?? NO_CONTAINERS,
-					version: containers.version,
-					columns: CONTAINERS,
-					sort: "name",
-					urgent: (c) => kindOf(c) === "failed",
-					actions: change ? CONTAINER_ACTIONS : [],
-					fields: (c) => ({
-						name: nameOf(c),
-						image: c.Image,
-						state: c.State,
-						port: portsOf(c)
-					}),
-					hint: "Filter: name, state:running",
-					small: (c) => a($, { children: [a("span", {
-						class: "line1",
-						children: [a(Mark, {
-							kind: kindOf(c),
-							label: c.State
-						}), a("b", { children: nameOf(c) })]
-					}), a("span", {
-						class: "line2",
-						children: [
-							c.Status,
-							" · ",
-							c.Image
-						]
-					})] }),
-					empty: a($, { children: [
-						a("h1", { children: "No containers yet" }),
-						a("p", { children: "Start one with:" }),
-						a(Copy, { text: "docker run --detach --publish 8080:80 nginx" })
-					] })
-				}))
-			},
-			{
-				id: "images",
-				title: "Images",
-				count: images.rows?.size,
-				content: () => busy(images, () => a(List, {
-					name: "images",
-					rows: images.rows ?? NO_CONTAINERS,
-					version: images.version,
-					columns: IMAGES,
-					sort: "name",
-					actions: change ? IMAGE_ACTIONS : [],
-					fields: (i) => ({
-						name: i.RepoTags ?? [],
-						id: i.Id
-					}),
-					hint: "Filter: name",
-					small: (i) => a($, { children: [a("span", {
-						class: "line1",
-						children: a("b", { children: i.RepoTags?.[0] ?? short(i.Id) })
-					}), a("span", {
-						class: "line2",
-						children: [
-							bytes(i.Size),
-							" · ",
-							a(Ago, { time: i.Created })
-						]
-					})] }),
-					empty: a($, { children: [a("h1", { children: "No images yet" }), a("p", { children: "They are pulled when a container needs them." })] })
-				}))
-			},
-			{
-				id: "volumes",
-				title: "Volumes",
-				count: volumes.rows?.size,
-				content: () => busy(volumes, () => a(List, {
-					name: "volumes",
-					rows: volumes.rows ?? NO_CONTAINERS,
-					version: volumes.version,
-					columns: VOLUMES,
-					sort: "name",
-					actions: change ? VOLUME_ACTIONS : [],
-					fields: (v) => ({
-						name: v.Name,
-						driver: v.Driver
-					}),
-					hint: "Filter: name",
-					small: (v) => a($, { children: [a("span", {
-						class: "line1",
-						children: a("b", { children: v.Name })
-					}), a("span", {
-						class: "line2",
-						children: [
-							v.Driver,
-							" · ",
-							a(Ago, { time: v.CreatedAt })
-						]
-					})] }),
-					empty: a($, { children: [
-						a("h1", { children: "No volumes yet" }),
-						a("p", { children: "Data that outlives its container. Create one with:" }),
-						a(Copy, { text: "docker volume create data" })
-					] })
-				}))
-			}
-		]
-	})] });
-}
-// src/screens.tsx
-var loadDetails = () => void details$1().catch(() => {});
-var NodeScreen = later$1(details$1, (m) => m.NodeScreen);
-var ServiceScreen = later$1(details$1, (m) => m.ServiceScreen);
-var StacksScreen = later$1(details$1, (m) => m.StacksScreen);
-var StackScreen = later$1(details$1, (m) => m.StackScreen);
-var Networks = later$1(details$1, (m) => m.Networks);
-var Secrets = later$1(details$1, (m) => m.Secrets);
-var Configs = later$1(details$1, (m) => m.Configs);
-var Events = later$1(details$1, (m) => m.Events);
-var LogsScreen = later$1(details$1, (m) => m.LogsScreen);
-var Hosts = later$1(details$1, (m) => m.Hosts);
-var HostScreen = later$1(details$1, (m) => m.HostScreen);
-var Volumes = later$1(details$1, (m) => m.Volumes);
-var VolumeScreen = later$1(details$1, (m) => m.VolumeScreen);
-var Failures = later$1(details$1, (m) => m.Failures);
-var SCREENS = [
-	{
-		path: "",
-		title: "Cluster",
-		list: Cluster,
-		key: "c",
-		nav: true,
-		phone: true
-	},
-	{
-		path: "services",
-		title: "Services",
-		list: () => a(Services, {}),
-		item: ({ path }) => a(ServiceScreen, { name: path[0] ?? "" }),
-		key: "s",
-		nav: true,
-		phone: true,
-		count: () => store.Services.size
-	},
-	{
-		path: "stacks",
-		title: "Stacks",
-		list: StacksScreen,
-		item: ({ path }) => a(StackScreen, { name: path[0] ?? "" }),
-		key: "t",
-		nav: true
-	},
-	{
-		path: "nodes",
-		title: "Nodes",
-		list: Nodes,
-		item: NodeScreen,
-		key: "n",
-		nav: true,
-		phone: true,
-		count: () => store.Nodes.size
-	},
-	{
-		path: "hosts",
-		title: "Host names",
-		list: Hosts,
-		item: ({ path }) => a(HostScreen, { address: path.join("/") }),
-		key: "o",
-		nav: true
-	},
-	{
-		path: "volumes",
-		title: "Volumes",
-		list: Volumes,
-		item: ({ path }) => a(VolumeScreen, { name: path[0] ?? "" }),
-		key: "v",
-		nav: true
-	},
-	{
-		path: "networks",
-		title: "Networks",
-		list: Networks,
-		key: "w",
-		nav: true
-	},
-	{
-		path: "secrets",
-		title: "Secrets",
-		list: Secrets,
-		key: "p",
-		nav: true
-	},
-	{
-		path: "configs",
-		title: "Configs",
-		list: Configs,
-		key: "f",
-		nav: true
-	},
-	{
-		path: "events",
-		title: "Events",
-		list: Events,
-		key: "e",
-		nav: true,
-		phone: true,
-		alone: true
-	},
-	{
-		path: "this-host",
-		title: "This host",
-		list: ThisHost,
-		key: "h",
-		nav: true,
-		alone: true
-	},
-	{
-		path: "logs",
-		title: "Logs",
-		list: LogsScreen
-	},
-	{
-		path: "failures",
-		title: "Hosts that may not fail",
-		list: Failures
-	}
-];
 // src/actions/words.ts
 var none = (rest) => rest.length === 0 ? "" : void 0;
 var COMMANDS = [
@@ -5525,7 +4842,7 @@ function Navigation({ screens, screen, item }) {
 	const link = (s) => a("a", {
 		href: href(s.path),
 		class: s.phone || all.length <= 3 ? void 0 : "rare",
-		"aria-current": s === screen ? "page" : void 0,
+		"aria-current": s.path === (screen?.below ?? screen?.path) ? "page" : void 0,
 		onClick: closeDialog,
 		children: [
 			s.title,
@@ -5595,7 +4912,7 @@ function Content({ screen, rest }) {
 		class: "empty",
 		children: [a("h1", { children: "There is no such page" }), a("p", { children: a("a", {
 			href: href(""),
-			children: "Back to the cluster"
+			children: "Back to the applications"
 		}) })]
 	});
 	const { list: All, item: One } = screen;
@@ -5751,8 +5068,13 @@ function Lost({ retry, error }) {
 	});
 }
 // src/main.tsx
+if (path() === "/" && [
+	"group",
+	"colour",
+	"q"
+].some(param)) history.replaceState(null, "", href("map") + location.search + location.hash);
 listen();
 followLinks();
 var root = document.getElementById("app");
 if (root) J(a(Page, {}), root);
-export { Ago as $, TEXTS as A, plainError as At, Mark as B, s as Bt, withLabel as C, kindOf$1 as Ct, List as D, wanted as Dt, nodeWord as E, trouble as Et, docker as F, setParams as Ft, useStore as G, onlyNode as H, $ as Ht, quote as I, useKeys as It, confirmAction as J, useThrottled as K, skep as L, A as Lt, removeNode as M, go as Mt, setAvailability as N, href as Nt, useNarrow as O, now as Ot, Preview as P, param as Pt, copyText as Q, UPDATES as R, _ as Rt, text as S, isOfEarlierRun as St, nodeKind as T, taskName as Tt, serviceProblem as U, __vitePreload as V, y as Vt, nextFrame as W, toast as X, openDialog as Y, Copy as Z, facts as _, store as _t, Replicas as a, moment as at, restarted as b, bad as bt, canScale as c, short as ct, rollBack as d, get as dt, useNow as et, scaleService as f, lineSocket as ft, changes as g, pageKey as gt, inspect as h, mayChange as ht, News as i, duration as it, applyAvailability as j, shortError as jt, Meter as k, again as kt, removeService as l, ApiError as lt, change as m, isAdmin as mt, Title as n, bytes as nt, Services as o, percent as ot, updateImage as p, stream as pt, Confirm as q, Tabs as r, count as rt, openTerminal as s, seconds as st, Facts as t, a as tt, restartService as u, call as ut, at as v, SEVERITY as vt, Changes as w, slotOf as wt, shortImage as x, ended as xt, image as y, WORDS as yt, compare as z, d as zt };
+export { step as $, SEVERITY as $t, useFailures as A, first as At, entryProblems as B, duration as Bt, skep as C, y as Cn, reachProblem as Ct, concerns as D, useThrottled as Dt, __vitePreload as E, useStore as Et, useVolumes as F, Ago as Ft, Traits as G, ApiError as Gt, isError as H, percent as Ht, hostHref as I, useNow as It, useServices as J, lineSocket as Jt, nodeName as K, call as Kt, isOnlyPlain as L, a as Lt, matches as M, toast as Mt, parseFilter as N, Copy as Nt, happening as O, Confirm as Ot, useProtection as P, copyText as Pt, standbyState as Q, store as Qt, useHosts as R, bytes as Rt, quote as S, s as Sn, problems as St, shell as T, nextFrame as Tt, ListedTraits as U, seconds as Ut, hostOf as V, moment as Vt, PreviewNote as W, short as Wt, checkState as X, isAdmin as Xt, backupState as Y, stream as Yt, hasEnded as Z, mayChange as Zt, applyAvailability as _, useKeys as _n, usePolled as _t, restartService as a, slotOf as an, isWatching as at, Preview as b, _ as bn, FirstService as bt, updateImage as c, wanted as cn, nextRun as ct, differences as d, plainError as dn, at as dt, WORDS as en, volumeTitle as et, facts as f, shortError as fn, image as ft, TEXTS as g, setParams as gn, refresh as gt, networkName as h, param as hn, withLabel as ht, removeService as i, kindOf as in, isPaused as it, compare as j, openDialog as jt, useApplications as k, confirmAction as kt, change as l, now as ln, scaleRange as lt, NAMES$1 as m, href as mn, shortImage as mt, Title as n, ended as nn, MAINTENANCE as nt, rollBack as o, taskName as on, label as ot, Changes as p, go as pn, restarted as pt, useService as q, get as qt, canScale as r, isOfEarlierRun as rn, PAUSE as rt, scaleService as s, trouble as sn, labelUsers as st, Facts as t, bad as tn, HostLink as tt, inspect as u, again as un, scaleTargets as ut, removeNode as v, A as vn, Problems as vt, openTerminal as w, $ as wn, serviceProblem as wt, docker as x, d as xn, onlyNode as xt, setAvailability as y, F as yn, Mark as yt, byAddress as z, count as zt };

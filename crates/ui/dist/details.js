@@ -1,4 +1,4 @@
-import { $ as Ago, A as TEXTS, At as plainError, B as Mark, Bt as s, C as withLabel, Ct as kindOf, D as List, Dt as wanted, E as nodeWord, Et as trouble, F as docker, Ft as setParams, G as useStore, H as onlyNode, Ht as $, I as quote, It as useKeys, J as confirmAction, K as useThrottled, L as skep, Lt as A, M as removeNode, Mt as go, N as setAvailability, Nt as href, O as useNarrow, Ot as now, P as Preview, Pt as param, Q as copyText, R as UPDATES, Rt as _, S as text, St as isOfEarlierRun, T as nodeKind, Tt as taskName, U as serviceProblem, V as __vitePreload, Vt as y, W as nextFrame, X as toast, Y as openDialog, Z as Copy, _ as facts, _t as store, a as Replicas, at as moment$1, b as restarted, bt as bad, c as canScale, ct as short, d as rollBack, dt as get, et as useNow, f as scaleService, ft as lineSocket, g as changes, gt as pageKey, h as inspect, ht as mayChange, i as News, it as duration, j as applyAvailability, jt as shortError, k as Meter, kt as again, l as removeService, lt as ApiError, m as change, mt as isAdmin, n as Title, nt as bytes, o as Services, ot as percent, p as updateImage, pt as stream, q as Confirm, r as Tabs, rt as count, s as openTerminal, st as seconds, t as Facts$1, tt as a, u as restartService, ut as call, v as at, vt as SEVERITY, w as Changes, wt as slotOf, x as shortImage, xt as ended, y as image, yt as WORDS$3, z as compare, zt as d } from "./app.js";
+import { $ as step$1, $t as SEVERITY, A as useFailures, At as first, B as entryProblems, Bt as duration, C as skep, Cn as y, Ct as reachProblem, D as concerns, Dt as useThrottled, E as __vitePreload, Et as useStore, F as useVolumes, Ft as Ago, G as Traits, Gt as ApiError, H as isError, Ht as percent, I as hostHref, It as useNow, J as useServices, Jt as lineSocket, K as nodeName, Kt as call, L as isOnlyPlain, Lt as a, M as matches, Mt as toast, N as parseFilter, Nt as Copy, O as happening, Ot as Confirm, P as useProtection, Pt as copyText, Q as standbyState, Qt as store, R as useHosts, Rt as bytes, S as quote, Sn as s, St as problems, T as shell, Tt as nextFrame, U as ListedTraits, Ut as seconds, V as hostOf, Vt as moment$1, W as PreviewNote, Wt as short, X as checkState, Xt as isAdmin, Y as backupState, Yt as stream, Z as hasEnded, Zt as mayChange, _ as applyAvailability, _n as useKeys, _t as usePolled, a as restartService, an as slotOf, at as isWatching, b as Preview, bn as _, bt as FirstService, c as updateImage, cn as wanted, ct as nextRun, d as differences, dn as plainError, dt as at, en as WORDS$3, et as volumeTitle, f as facts, fn as shortError, ft as image, g as TEXTS, gn as setParams, gt as refresh, h as networkName, hn as param, ht as withLabel, i as removeService, in as kindOf$1, it as isPaused, j as compare, jt as openDialog, k as useApplications, kt as confirmAction, l as change$1, ln as now, lt as scaleRange, m as NAMES$1, mn as href, mt as shortImage, n as Title, nn as ended, nt as MAINTENANCE, o as rollBack, on as taskName, ot as label, p as Changes, pn as go, pt as restarted, q as useService, qt as get, r as canScale, rn as isOfEarlierRun, rt as PAUSE, s as scaleService, sn as trouble, st as labelUsers, t as Facts$1, tn as bad, tt as HostLink, u as inspect, un as again, ut as scaleTargets, v as removeNode, vn as A, vt as Problems$1, w as openTerminal, wn as $, wt as serviceProblem, x as docker, xn as d, xt as onlyNode, y as setAvailability, yn as F, yt as Mark, z as byAddress, zt as count } from "./app.js";
 // \0rolldown/runtime.js
 var __defProp = Object.defineProperty;
 var __exportAll = (all, flags) => {
@@ -18,66 +18,1104 @@ var FORMATS = {
 	count: plain$1,
 	tasks: plain$1
 };
-// src/core/polled.ts
-var MIN_PAUSE = 2e3;
-var MAX_PAUSE = 3e4;
-var PER_SERVICE = 30;
-var PER_TASK = 3;
-var sources = new Map();
-function load(path, source) {
-	clearTimeout(source.timer);
-	source.abort?.abort();
-	const { signal } = source.abort = new AbortController();
-	const wait = () => {
-		const bySize = source.reader.isSmall ? 0 : Math.max(store.Services.size * PER_SERVICE, store.Tasks.size * PER_TASK);
-		const pause = Math.min(MAX_PAUSE, Math.max(source.reader.pause, bySize));
-		source.timer = window.setTimeout(() => document.hidden ? wait() : load(path, source), pause);
-	};
-	const show = (state) => {
-		if (signal.aborted) return;
-		source.state = state;
-		for (const draw of source.observers) draw();
-		wait();
-	};
-	if (!pageKey()) return wait();
-	source.reader.read(path, signal).then((value) => show({ value }), (cause) => show({
-		value: source.state.value,
-		error: String(cause.message ?? cause)
-	}));
+// src/cluster/colour.ts
+var COLOURINGS = [
+	{
+		id: "",
+		title: "state"
+	},
+	{
+		id: "service",
+		title: "service"
+	},
+	{
+		id: "stack",
+		title: "stack"
+	},
+	{
+		id: "cpu",
+		title: "CPU"
+	},
+	{
+		id: "memory",
+		title: "memory"
+	},
+	{
+		id: "age",
+		title: "age"
+	}
+];
+function hue(text) {
+	let hash = 0;
+	for (let i = 0; i < text.length; i += 1) hash = hash * 31 + text.charCodeAt(i) >>> 0;
+	return hash * 137.508 % 360;
 }
-function refresh() {
-	for (const [path, source] of sources) load(path, source);
+function scale(share) {
+	return `hsl(28 92% 50% / ${(.12 + .88 * Math.max(0, Math.min(1, share))).toFixed(2)})`;
 }
-function usePolled(path, reader = {
-	read: get,
-	pause: MIN_PAUSE
-}) {
-	const [, draw] = s(0);
+function colouring(store, by, dark) {
+	const named = (name) => name ? `hsl(${hue(name)} ${dark ? "45% 58%" : "48% 52%"})` : dark ? "#66635c" : "#a7a298";
+	if (by === "service") return (t) => named(store.Services.get(t.Service ?? "")?.Name ?? "");
+	if (by === "stack") return (t) => named(store.Services.get(t.Service ?? "")?.Stack ?? "");
+	if (by === "cpu") return (t) => scale(Math.sqrt(store.taskLoad.get(t.ID)?.[0] ?? 0));
+	if (by === "memory") return (t) => scale(Math.sqrt((store.taskLoad.get(t.ID)?.[1] ?? 0) / 2 ** 30));
+	if (by === "age") return (t) => scale(1 - Math.log1p(Math.max(0, now() - (t.Since ?? 0))) / Math.log1p(86400));
+}
+// src/cluster/groups.ts
+function groupings(store) {
+	const labels = new Set();
+	for (const node of store.Nodes.values()) for (const name of Object.keys(node.Labels ?? {})) labels.add(name);
+	return [
+		{
+			id: "",
+			title: "node"
+		},
+		{
+			id: "stack",
+			title: "stack"
+		},
+		...[...labels].sort().map((name) => ({
+			id: `label:${name}`,
+			title: `label ${name}`
+		}))
+	];
+}
+var CELLS = [
+	"running",
+	"starting",
+	"waiting",
+	"failed",
+	"lost",
+	"off"
+];
+var CELL_WORDS = {
+	...WORDS$3,
+	off: "stopping"
+};
+function cellKind(store, task) {
+	const kind = kindOf$1(task, store.Nodes.get(task.Node ?? ""));
+	if (kind !== "waiting" && kind !== "starting") return kind;
+	const failed = store.summary(task.Service ?? "").failed;
+	return failed && failed.Slot === task.Slot && (task.Slot || failed.Node === task.Node) ? "failed" : kind;
+}
+function groups(store, by) {
+	const found = new Map();
+	const add = (id, title, note = "", node) => {
+		const old = found.get(id);
+		if (old) return old;
+		const group = {
+			id,
+			title,
+			note,
+			node,
+			tasks: []
+		};
+		found.set(id, group);
+		return group;
+	};
+	if (!by) for (const node of nodesInOrder(store)) add(node.ID, node.Name, noteOf(node), node);
+	for (const task of store.Tasks.values()) {
+		if (ended(task)) continue;
+		const [id, title] = keyOf$1(by, store.Services.get(task.Service ?? ""), store.Nodes.get(task.Node ?? ""));
+		add(id, title).tasks.push(task);
+	}
+	const order = serviceOrder(store);
+	const list = [...found.values()];
+	for (const group of list) group.tasks.sort((a, b) => (order.get(a.Service ?? "") ?? 0) - (order.get(b.Service ?? "") ?? 0) || (a.Slot ?? 0) - (b.Slot ?? 0) || (a.ID < b.ID ? -1 : 1));
+	if (!by) return list.sort((a, b) => Number(!!a.node) - Number(!!b.node));
+	return list.sort((a, b) => a.id === "" ? 1 : b.id === "" ? -1 : a.title < b.title ? -1 : 1);
+}
+function keyOf$1(by, service, node) {
+	if (by === "stack") return [service?.Stack ?? "", service?.Stack ?? "without a stack"];
+	if (!by) return node ? [node.ID, node.Name] : ["", "no node yet"];
+	const value = node?.Labels?.[by.slice(6)];
+	return value === void 0 ? ["", `without ${by.slice(6)}`] : [value, value];
+}
+function noteOf(node) {
+	if (node.State !== "ready") return node.State ?? "unknown";
+	if (node.Availability === "drain") return "drained";
+	if (node.Availability === "pause") return "paused";
+	return node.Leader ? "leader" : node.Role === "worker" ? "" : node.Role ?? "";
+}
+function nodesInOrder(store) {
+	const names = new Intl.Collator("en", { numeric: true });
+	return [...store.Nodes.values()].sort((a, b) => Number(b.Role === "manager") - Number(a.Role === "manager") || names.compare(a.Name, b.Name));
+}
+function serviceOrder(store) {
+	return new Map([...store.Services.values()].sort((a, b) => a.Name < b.Name ? -1 : 1).map((s, i) => [s.ID, i]));
+}
+var GAP$1 = 12;
+var MAX_COLUMNS$1 = 8;
+var MAX_NAMES = 500;
+function layout(groups, width, room, footer) {
+	const total = groups.reduce((sum, g) => sum + g.tasks.length, 0);
+	if (total <= MAX_NAMES) {
+		const named = arrange(groups, width, footer, 20, 12, true);
+		if (named.height <= room) return named;
+	}
+	const [step, cell] = total <= 600 ? [20, 16] : total <= 3e3 ? [14, 11] : [10, 8];
+	return arrange(groups, width, footer, step, cell, false);
+}
+function arrange(groups, width, footer, stepY, cell, named) {
+	const most = Math.max(1, Math.min(MAX_COLUMNS$1, Math.floor((width + GAP$1) / 236)));
+	const columns = Math.max(1, Math.ceil(groups.length / Math.ceil(groups.length / most || 1)));
+	const boxWidth = Math.min(Math.floor((width - GAP$1 * (columns - 1)) / columns), 420);
+	const inner = boxWidth - 24;
+	const perLine = named ? 1 : Math.max(1, Math.floor((inner + stepY - cell) / stepY));
+	const boxes = [];
+	let y = 0;
+	for (let first = 0; first < groups.length; first += columns) {
+		const line = groups.slice(first, first + columns);
+		const height = 32 + Math.max(1, ...line.map((g) => Math.ceil(g.tasks.length / perLine))) * stepY + (footer ? 24 : 0) + 12 - (stepY - cell);
+		line.forEach((group, i) => boxes.push({
+			group,
+			x: i * (boxWidth + GAP$1),
+			y,
+			width: boxWidth,
+			height
+		}));
+		y += height + GAP$1;
+	}
+	return {
+		boxes,
+		height: Math.max(0, y - GAP$1),
+		stepX: named ? inner : stepY,
+		stepY,
+		cell,
+		named,
+		perLine
+	};
+}
+function cellAt(l, index) {
+	return [12 + index % l.perLine * l.stepX, 32 + Math.floor(index / l.perLine) * l.stepY];
+}
+function hit(l, x, y) {
+	const box = l.boxes.find((b) => x >= b.x && x < b.x + b.width && y >= b.y && y < b.y + b.height);
+	if (!box) return void 0;
+	const column = Math.floor((x - box.x - 12) / l.stepX);
+	const line = Math.floor((y - box.y - 32) / l.stepY);
+	const index = line * l.perLine + column;
+	return {
+		box,
+		index: column >= 0 && column < l.perLine && line >= 0 && index < box.group.tasks.length ? index : -1
+	};
+}
+// src/cluster/paint.ts
+var NAMES = [
+	"running",
+	"starting",
+	"waiting",
+	"failed",
+	"lost",
+	"done",
+	"off",
+	"surface",
+	"line",
+	"line-strong",
+	"text",
+	"soft",
+	"faint",
+	"accent"
+];
+function colours() {
+	const style = getComputedStyle(document.documentElement);
+	return Object.fromEntries(NAMES.map((name) => [name, style.getPropertyValue(`--${name}`).trim()]));
+}
+function paint(pen, store, view, c) {
+	pen.font = `550 13px ${getComputedStyle(document.body).fontFamily}`;
+	pen.textBaseline = "middle";
+	for (const box of view.layout.boxes) {
+		if (box.y > view.top + view.height || box.y + box.height < view.top) continue;
+		frame(pen, store, box, box.y - view.top, c);
+		cells(pen, store, view, box, c);
+	}
+}
+function frame(pen, store, box, y, c) {
+	const { group } = box;
+	const node = group.node;
+	const down = node && node.State !== "ready";
+	pen.beginPath();
+	pen.roundRect(box.x + .5, y + .5, box.width - 1, box.height - 1, 8);
+	pen.fillStyle = c.surface;
+	pen.fill();
+	pen.strokeStyle = down ? c.failed : c.line;
+	pen.stroke();
+	const middle = y + 17;
+	const right = node && !down ? usage(store, node.ID, node.Cpus) : group.tasks.length > 0 ? count(group.tasks.length, "task") : "";
+	pen.fillStyle = c.faint;
+	pen.textAlign = "right";
+	const font = pen.font;
+	pen.font = font.replace("550", "400").replace("13px", "12px");
+	pen.fillText(right, box.x + box.width - 12, middle);
+	pen.textAlign = "left";
+	const note = group.note ? pen.measureText(group.note).width + 8 : 0;
+	const room = box.width - 24 - pen.measureText(right).width - note - 8;
+	pen.font = font;
+	const title = fit(pen, group.title, room);
+	pen.fillStyle = c.text;
+	pen.fillText(title, box.x + 12, middle);
+	const after = box.x + 12 + pen.measureText(title).width + 8;
+	pen.font = font.replace("550", "400").replace("13px", "12px");
+	pen.fillStyle = down ? c.failed : c.faint;
+	pen.fillText(group.note, after, middle);
+	pen.font = font;
+	const used = node && !down ? store.nodeLoad.get(node.ID)?.[1] : void 0;
+	if (used !== void 0) memory(pen, box, y, used, node?.Memory ?? 1, c);
+}
+function usage(store, node, cpus = 1) {
+	const load = store.nodeLoad.get(node);
+	return load ? `CPU ${percent(load[0] / (cpus || 1))}` : "";
+}
+function memory(pen, box, y, used, size, c) {
+	const middle = y + box.height - 24 + 12;
+	const font = pen.font;
+	pen.font = font.replace("550", "400").replace("13px", "11px");
+	pen.fillStyle = c.faint;
+	pen.textAlign = "right";
+	const text = `${bytes(used)} of ${bytes(size)}`;
+	pen.fillText(text, box.x + box.width - 12, middle + 1);
+	pen.textAlign = "left";
+	const width = box.width - 24 - 116;
+	pen.font = font;
+	const part = (length, colour) => {
+		pen.beginPath();
+		pen.roundRect(box.x + 12, middle - 2, length, 4, 2);
+		pen.fillStyle = colour;
+		pen.fill();
+	};
+	const share = used / size;
+	part(width, c.line);
+	part(Math.max(4, width * Math.min(1, share)), share > .9 ? c.waiting : c.off);
+}
+function fit(pen, text, room) {
+	if (pen.measureText(text).width <= room) return text;
+	let end = text.length;
+	while (end > 1 && pen.measureText(`${text.slice(0, end)}…`).width > room) end -= 1;
+	return `${text.slice(0, end)}…`;
+}
+function cells(pen, store, view, box, c) {
+	const { layout: l, top, height } = view;
+	box.group.tasks.forEach((old, i) => {
+		const [dx, dy] = cellAt(l, i);
+		const x = box.x + dx;
+		const y = box.y + dy - top;
+		if (y < -l.cell || y > height) return;
+		const task = store.Tasks.get(old.ID);
+		if (!task) return;
+		const kind = cellKind(store, task);
+		pen.globalAlpha = view.matches && !view.matches(task) ? .12 : 1;
+		shape(pen, kind, x, y, l.cell, kind === "running" && view.colour ? view.colour(task) : c[kind]);
+		if (l.named) name$1(pen, store, task, x + l.cell + 8, y + l.cell / 2 + 1, box.width - 24 - l.cell - 8, kind === "running" ? c.soft : c.text);
+		pen.globalAlpha = 1;
+		if (task.ID !== view.selected) return;
+		pen.strokeStyle = c.text;
+		pen.lineWidth = 2;
+		pen.strokeRect(x - 3, y - 3, l.cell + 6, l.cell + 6);
+		pen.lineWidth = 1;
+	});
+}
+function name$1(pen, store, task, x, y, room, colour) {
+	const font = pen.font;
+	pen.font = font.replace("550", "400").replace("13px", "12px");
+	pen.fillStyle = colour;
+	const service = store.Services.get(task.Service ?? "");
+	pen.fillText(fit(pen, task.Slot ? taskName(task, service) : service?.Name ?? "", room), x, y);
+	pen.font = font;
+}
+function shape(pen, kind, x, y, size, colour) {
+	pen.fillStyle = colour;
+	pen.strokeStyle = colour;
+	if (kind === "running") return pen.fillRect(x, y, size, size);
+	const line = size > 10 ? 2 : 1.5;
+	pen.lineWidth = line;
+	const inner = [
+		x + line / 2,
+		y + line / 2,
+		size - line,
+		size - line
+	];
+	if (kind === "failed") {
+		pen.beginPath();
+		pen.moveTo(x + size / 2, y);
+		pen.lineTo(x + size, y + size);
+		pen.lineTo(x, y + size);
+		pen.fill();
+	} else if (kind === "starting") {
+		pen.strokeRect(...inner);
+		pen.fillRect(x, y + size / 2, size, size / 2);
+	} else if (kind === "lost") {
+		pen.beginPath();
+		pen.moveTo(x + 1, y + 1);
+		pen.lineTo(x + size - 1, y + size - 1);
+		pen.moveTo(x + size - 1, y + 1);
+		pen.lineTo(x + 1, y + size - 1);
+		pen.stroke();
+	} else pen.strokeRect(...inner);
+	pen.lineWidth = 1;
+}
+// src/cluster/map.tsx
+var MARGIN$2 = 16;
+var SPOKEN_PAUSE = 2e3;
+var MAX_SPOKEN = 150;
+function TaskMap({ by, colour, filter }) {
+	const version = useStore("Tasks", "Services", "Nodes", "Load");
+	const box = _(null);
+	const canvas = _(null);
+	const [size, setSize] = s({
+		width: 0,
+		height: 0
+	});
+	const [pointed, setPointed] = s();
+	const nodes = Math.min(store.Nodes.size, MAX_SPOKEN);
+	const list = useThrottled(() => groups(store, by), version, [by, nodes]);
+	const map = A(() => layout(list, size.width, size.height, !by), [
+		list,
+		size,
+		by
+	]);
+	const spoken = useThrottled(() => a(Spoken, { list }), version, [by, nodes], SPOKEN_PAUSE);
+	const latest = _(() => {});
+	latest.current = () => size.width > 0 && draw(canvas.current, box.current, map, {
+		colour,
+		filter,
+		selected: pointed?.task ?? ""
+	});
 	y(() => {
-		if (!path) return;
-		const known = sources.get(path);
-		const source = known ?? {
-			reader,
-			state: {},
-			observers: new Set(),
-			timer: 0
-		};
-		const observer = () => draw((n) => n + 1);
-		source.observers.add(observer);
-		sources.set(path, source);
-		if (known) observer();
-		else load(path, source);
+		const scroll = box.current;
+		if (!scroll) return;
+		const redraw = () => latest.current();
+		const soon = () => nextFrame(redraw);
+		const resized = new ResizeObserver(() => {
+			setSize({
+				width: scroll.clientWidth - 32,
+				height: scroll.clientHeight - MARGIN$2
+			});
+			soon();
+		});
+		resized.observe(scroll);
+		scroll.addEventListener("scroll", soon, { passive: true });
+		const dark = matchMedia("(prefers-color-scheme: dark)");
+		dark.addEventListener("change", soon);
 		return () => {
-			source.observers.delete(observer);
-			setTimeout(() => {
-				if (source.observers.size > 0 || sources.get(path) !== source) return;
-				clearTimeout(source.timer);
-				source.abort?.abort();
-				sources.delete(path);
-			}, MIN_PAUSE);
+			resized.disconnect();
+			scroll.removeEventListener("scroll", soon);
+			dark.removeEventListener("change", soon);
 		};
-	}, [path]);
-	return sources.get(path ?? "")?.state ?? {};
+	}, []);
+	y(() => void latest.current());
+	const find = (event) => {
+		const area = canvas.current?.getBoundingClientRect();
+		const top = box.current?.scrollTop ?? 0;
+		return area && hit(map, event.clientX - area.left, event.clientY - area.top + top);
+	};
+	const move = (event) => {
+		const task = taskAt(find(event));
+		setPointed(task && {
+			task: task.ID,
+			x: event.clientX,
+			y: event.clientY
+		});
+	};
+	const click = (event) => {
+		const found = find(event);
+		const task = taskAt(found);
+		if (task) open(task);
+		else if (found?.box.group.node) go(href("nodes", found.box.group.node.Name));
+	};
+	const keys = (event) => {
+		const next = step(map, pointed?.task ?? "", event.key);
+		const task = store.Tasks.get(pointed?.task ?? "");
+		if (event.key === "Enter" && task) open(task);
+		if (!next || !canvas.current || !box.current) return;
+		event.preventDefault();
+		event.stopPropagation();
+		const top = box.current.scrollTop;
+		if (next.y < top || next.y > top + box.current.clientHeight - 60) box.current.scrollTop = next.y - 60;
+		const area = canvas.current.getBoundingClientRect();
+		setPointed({
+			task: next.task,
+			x: area.left + next.x,
+			y: area.top + next.y - box.current.scrollTop
+		});
+	};
+	return a("div", {
+		class: "map",
+		ref: box,
+		children: [
+			a("div", {
+				class: "sheet-of-map",
+				style: { height: `${map.height}px` },
+				children: a("canvas", {
+					ref: canvas,
+					tabIndex: 0,
+					role: "application",
+					"aria-label": "Map of all tasks. Arrow keys move from task to task, Enter opens one. A table follows.",
+					onMouseMove: move,
+					onMouseLeave: () => setPointed(void 0),
+					onClick: click,
+					onKeyDown: keys,
+					onBlur: () => setPointed(void 0)
+				})
+			}),
+			pointed && a(Hint, { ...pointed }),
+			spoken
+		]
+	});
+}
+function taskAt(found) {
+	return found && found.index >= 0 ? found.box.group.tasks[found.index] : void 0;
+}
+function open(task) {
+	const service = store.Services.get(task.Service ?? "");
+	if (service) go(`${href("services", service.Name)}?task=${task.ID}`);
+}
+function draw(canvas, box, map, view) {
+	const pen = canvas?.getContext("2d");
+	if (!canvas || !box || !pen) return;
+	const width = box.clientWidth - 32;
+	const height = Math.min(box.clientHeight, map.height);
+	const ratio = devicePixelRatio;
+	if (canvas.width !== Math.round(width * ratio) || canvas.height !== Math.round(height * ratio)) {
+		canvas.width = Math.round(width * ratio);
+		canvas.height = Math.round(height * ratio);
+		canvas.style.width = `${width}px`;
+		canvas.style.height = `${height}px`;
+	}
+	pen.setTransform(ratio, 0, 0, ratio, 0, 0);
+	pen.clearRect(0, 0, width, height);
+	const terms = parseFilter(view.filter);
+	const fits = (task) => matches(terms, () => fields(task));
+	const dark = matchMedia("(prefers-color-scheme: dark)").matches;
+	const top = Math.max(0, Math.min(box.scrollTop, map.height - height));
+	paint(pen, store, {
+		layout: map,
+		top,
+		height,
+		colour: colouring(store, view.colour, dark),
+		matches: terms.length > 0 ? fits : void 0,
+		selected: view.selected
+	}, colours());
+}
+function fields(task) {
+	const service = store.Services.get(task.Service ?? "");
+	const kind = cellKind(store, task);
+	return {
+		service: service?.Name ?? "",
+		stack: service?.Stack ?? "",
+		image: task.Image ?? service?.Image ?? "",
+		node: store.Nodes.get(task.Node ?? "")?.Name ?? "",
+		state: [CELL_WORDS[kind], kind === "running" || kind === "off" ? "ok" : "bad"]
+	};
+}
+function step(map, from, key) {
+	const by = {
+		ArrowRight: 1,
+		ArrowLeft: -1,
+		ArrowDown: map.perLine,
+		ArrowUp: -map.perLine
+	}[key];
+	if (by === void 0) return void 0;
+	const all = map.boxes.flatMap((box) => box.group.tasks.map((task, index) => ({
+		box,
+		task,
+		index
+	})));
+	const at = all.findIndex((c) => c.task.ID === from);
+	const to = all[at < 0 ? 0 : Math.max(0, Math.min(all.length - 1, at + by))];
+	if (!to) return void 0;
+	const [x, y] = cellAt(map, to.index);
+	return {
+		task: to.task.ID,
+		x: to.box.x + x + map.cell,
+		y: to.box.y + y + map.cell
+	};
+}
+function Hint({ task: id, x, y }) {
+	const task = store.Tasks.get(id);
+	if (!task) return null;
+	const service = store.Services.get(task.Service ?? "");
+	const node = store.Nodes.get(task.Node ?? "");
+	const load = store.taskLoad.get(id);
+	const kind = cellKind(store, task);
+	const left = x > innerWidth - 300;
+	return a("div", {
+		class: "hint",
+		role: "status",
+		style: {
+			top: `${Math.min(y + 16, innerHeight - 110)}px`,
+			...left ? { right: `${innerWidth - x + 8}px` } : { left: `${x + 12}px` }
+		},
+		children: [
+			a("b", { children: taskName(task, service, node) }),
+			a("span", { children: [
+				a("span", {
+					class: kind,
+					children: CELL_WORDS[kind]
+				}),
+				" ",
+				duration(now() - (task.Since ?? 0)),
+				" · ",
+				task.Image ?? service?.Image
+			] }),
+			load && a("span", {
+				class: "faint",
+				children: [
+					percent(load[0]),
+					" CPU · ",
+					bytes(load[1])
+				]
+			}),
+			task.Err && a("span", {
+				class: kind,
+				children: shortError(task.Err)
+			})
+		]
+	});
+}
+function Spoken({ list }) {
+	return a("div", {
+		class: "spoken",
+		children: a("table", { children: [
+			a("caption", { children: ["Tasks by group", list.length > MAX_SPOKEN && `: the first ${MAX_SPOKEN} of ${list.length}`] }),
+			a("thead", { children: a("tr", { children: [a("th", {
+				scope: "col",
+				children: "Group"
+			}), CELLS.map((k) => a("th", {
+				scope: "col",
+				children: CELL_WORDS[k]
+			}, k))] }) }),
+			a("tbody", { children: list.slice(0, MAX_SPOKEN).map((g) => {
+				const kinds = g.tasks.map((t) => cellKind(store, store.Tasks.get(t.ID) ?? t));
+				return a("tr", { children: [a("th", {
+					scope: "row",
+					children: [
+						g.node ? a("a", {
+							href: href("nodes", g.node.Name),
+							tabIndex: -1,
+							children: g.title
+						}) : g.title,
+						" ",
+						g.note
+					]
+				}), CELLS.map((k) => a("td", { children: kinds.filter((kind) => kind === k).length }, k))] }, g.id);
+			}) })
+		] })
+	});
+}
+// src/cluster/screen.tsx
+function Cluster() {
+	useStore("Services", "Nodes");
+	return a($, { children: [
+		a(Problems$1, { find: problems }),
+		store.Services.size === 0 && a("section", {
+			class: "notice alone",
+			children: a(FirstService, {})
+		}),
+		a(Map$1, {})
+	] });
+}
+function Map$1() {
+	const input = _(null);
+	const by = param("group");
+	const colour = param("colour");
+	const filter = param("q");
+	useKeys("Map", [{
+		key: "/",
+		label: "highlight tasks",
+		run: () => input.current?.focus()
+	}, {
+		key: "Escape",
+		run: () => setParams({ q: "" })
+	}]);
+	const leave = (event) => {
+		if (event.key !== "Escape") return;
+		setParams({ q: "" });
+		input.current?.blur();
+	};
+	return a("section", {
+		class: "cluster",
+		"aria-label": "Tasks",
+		children: [a("div", {
+			class: "toolbar",
+			children: [
+				a("label", {
+					class: "filter",
+					children: [a("input", {
+						ref: input,
+						type: "search",
+						value: filter,
+						placeholder: "Highlight: service, node:m1, state:bad",
+						"aria-label": "Highlight tasks",
+						onInput: (e) => setParams({ q: e.currentTarget.value }),
+						onKeyDown: leave,
+						autocomplete: "off",
+						spellcheck: false
+					}), a("kbd", {
+						"aria-hidden": "true",
+						children: "/"
+					})]
+				}),
+				a(Choice, {
+					label: "Group by",
+					value: by,
+					options: groupings(store),
+					onChange: (group) => setParams({ group })
+				}),
+				a(Choice, {
+					label: "Colour by",
+					value: colour,
+					options: COLOURINGS,
+					onChange: (value) => setParams({ colour: value })
+				}),
+				a("span", { class: "space" }),
+				a(Legend, {})
+			]
+		}), a(TaskMap, {
+			by,
+			colour,
+			filter
+		})]
+	});
+}
+function Choice(props) {
+	return a("label", {
+		class: "choice",
+		children: [a("span", { children: props.label }), a("select", {
+			value: props.value,
+			onChange: (e) => props.onChange(e.currentTarget.value),
+			children: props.options.map((o) => a("option", {
+				value: o.id,
+				children: o.title
+			}, o.id))
+		})]
+	});
+}
+function Legend() {
+	const version = useStore("Tasks", "Nodes", "Services");
+	const counts = useThrottled(() => {
+		const sum = {};
+		for (const task of store.Tasks.values()) {
+			if (ended(task)) continue;
+			const kind = cellKind(store, task);
+			sum[kind] = (sum[kind] ?? 0) + 1;
+		}
+		return sum;
+	}, version, []);
+	return a("span", {
+		class: "legend",
+		children: CELLS.filter((k) => counts[k]).map((k) => a("span", { children: [
+			a("i", {
+				class: `cell ${k}`,
+				"aria-hidden": "true"
+			}),
+			counts[k]?.toLocaleString("en"),
+			" ",
+			CELL_WORDS[k]
+		] }, k))
+	});
+}
+// src/parts/virtual.tsx
+var MARGIN$1 = 6;
+function useWindow(element, count, rowHeight, above = 0) {
+	const [range, setRange] = s([0, 40]);
+	const measure = () => {
+		const box = element.current;
+		if (!box) return;
+		const from = Math.max(0, Math.floor((box.scrollTop - above) / rowHeight) - MARGIN$1);
+		const to = Math.ceil((box.scrollTop + box.clientHeight) / rowHeight) + MARGIN$1;
+		setRange((old) => old[0] === from && old[1] === to ? old : [from, to]);
+	};
+	d(measure, [count, rowHeight]);
+	y(() => {
+		const box = element.current;
+		if (!box) return;
+		box.addEventListener("scroll", measure, { passive: true });
+		const resized = new ResizeObserver(measure);
+		resized.observe(box);
+		return () => {
+			box.removeEventListener("scroll", measure);
+			resized.disconnect();
+		};
+	}, [rowHeight]);
+	return [Math.min(range[0], count), Math.min(range[1], count)];
+}
+function useNarrow() {
+	const [narrow, setNarrow] = s(NARROW.matches);
+	y(() => {
+		const change = () => setNarrow(NARROW.matches);
+		NARROW.addEventListener("change", change);
+		return () => NARROW.removeEventListener("change", change);
+	}, []);
+	return narrow;
+}
+var NARROW = matchMedia("(max-width: 640px)");
+// src/parts/list.tsx
+var ROW$1 = 32;
+var ROW_SMALL = 72;
+function List(props) {
+	const { name, rows, columns, fields, actions = [] } = props;
+	const query = param("q");
+	const narrow = useNarrow();
+	const order = param("sort") || props.sort;
+	const urgent = param("sort") ? void 0 : props.urgent;
+	const ids = useThrottled(() => sorted(props, query, order, urgent), props.version, [
+		query,
+		order,
+		urgent === void 0,
+		rows,
+		rows.size
+	]);
+	const box = _(null);
+	const width = useWidth(box);
+	const height = narrow ? ROW_SMALL : ROW$1;
+	const [from, to] = useWindow(box, ids.length, height, narrow ? 0 : ROW$1);
+	const shown = fitting(columns, width);
+	const active = useSelection(props, ids, box, height);
+	d(() => {
+		box.current?.style.setProperty("--columns", shown.map((c) => c.width).join(" "));
+	});
+	if (rows.size === 0) return a("div", {
+		class: "empty",
+		children: props.empty
+	});
+	return a("section", {
+		class: "list",
+		"aria-label": name,
+		children: [
+			a(Toolbar, {
+				name,
+				shown: ids.length,
+				all: rows.size,
+				query,
+				hint: props.hint,
+				children: props.tools
+			}),
+			a("div", {
+				class: "scroll",
+				ref: box,
+				role: "table",
+				"aria-label": name,
+				"aria-rowcount": ids.length + 1,
+				tabIndex: -1,
+				children: [
+					!narrow && a(Head$1, {
+						columns: shown,
+						order
+					}),
+					ids.length === 0 && a("p", {
+						class: "nothing",
+						children: [
+							"No ",
+							name,
+							" match. Press ",
+							a("kbd", { children: "Esc" }),
+							" to clear the filter."
+						]
+					}),
+					a("div", {
+						class: "rows",
+						role: "rowgroup",
+						style: { height: `${ids.length * height}px` },
+						children: a("div", {
+							style: { transform: `translateY(${from * height}px)` },
+							children: ids.slice(from, to).map((id, i) => {
+								const row = rows.get(id);
+								const next = rows.get(ids[from + i + 1] ?? "");
+								const last = urgent && row && next && urgent(row) && !urgent(next);
+								return a("div", {
+									onClick: (e) => row && click(e, id, row),
+									tabIndex: props.href ? void 0 : -1,
+									role: "row",
+									"aria-rowindex": from + i + 2,
+									class: `row${id === active.id ? " active" : ""}${last ? " last" : ""}`,
+									"data-id": id,
+									children: row && (narrow ? a("div", {
+										role: "cell",
+										class: "small",
+										children: [link(id, row), props.small(row)]
+									}) : shown.map((c, n) => a("div", {
+										role: "cell",
+										class: c.right ? "right" : void 0,
+										children: [n === 0 && link(id, row), c.cell(row)]
+									}, c.id)))
+								}, id);
+							})
+						})
+					})
+				]
+			}),
+			(!narrow || !props.href && rows.has(active.id) && actions.length > 0) && a(Bar, {
+				open: !!props.href,
+				actions,
+				row: rows.get(active.id)
+			})
+		]
+	});
+	function click(event, id, row) {
+		if (event.target.closest("a,button")) return;
+		if (props.href) go(props.href(row));
+		else active.set(id);
+	}
+	function link(id, row) {
+		return props.href && a("a", {
+			class: "open",
+			href: props.href(row),
+			"aria-label": props.label?.(row),
+			onFocus: () => active.set(id)
+		});
+	}
+	function sorted({ rows, columns, sort }, query, order, urgent) {
+		const terms = parseFilter(query);
+		const column = columns.find((c) => c.id === order.replace(/^-/, "")) ?? columns.find((c) => c.id === sort.replace(/^-/, ""));
+		const sign = order.startsWith("-") ? -1 : 1;
+		const name = columns.find((c) => c.id === "name");
+		const found = [];
+		for (const [id, row] of rows) if (matches(terms, () => fields(row))) found.push({
+			id,
+			calm: urgent?.(row) ? 0 : 1,
+			value: column?.sort?.(row) ?? 0,
+			name: name?.sort?.(row) ?? id
+		});
+		found.sort((a, b) => a.calm - b.calm || compare(a.value, b.value) * sign || compare(a.name, b.name));
+		return found.map((f) => f.id);
+	}
+}
+var GAP = 20;
+var EDGES = 32;
+function fitting(columns, width) {
+	const least = (c) => {
+		const [, size, unit] = /([\d.]+)(px|rem)/.exec(c.width) ?? [];
+		return GAP + Number(size) * (unit === "rem" ? 16 : 1);
+	};
+	const shown = [...columns];
+	let room = width - EDGES + GAP - shown.reduce((sum, c) => sum + least(c), 0);
+	for (const column of columns.filter((c) => c.drop).sort((a, b) => (b.drop ?? 0) - (a.drop ?? 0))) {
+		if (room >= 0) break;
+		room += least(column);
+		shown.splice(shown.indexOf(column), 1);
+	}
+	return shown;
+}
+function Toolbar(props) {
+	const input = _(null);
+	useKeys("Lists", [{
+		key: "/",
+		label: "filter",
+		run: () => input.current?.focus()
+	}, {
+		key: "Escape",
+		label: "clear the filter",
+		run: () => setParams({ q: "" })
+	}]);
+	const keys = (event) => {
+		if (event.key === "Escape") {
+			setParams({ q: "" });
+			input.current?.blur();
+		} else if (event.key === "Enter" || event.key === "ArrowDown") {
+			event.preventDefault();
+			input.current?.closest(".list")?.querySelector(".row a.open")?.focus();
+		}
+	};
+	return a("div", {
+		class: "toolbar",
+		children: [
+			a("label", {
+				class: "filter",
+				children: [
+					a("svg", {
+						viewBox: "0 0 16 16",
+						width: "16",
+						height: "16",
+						"aria-hidden": "true",
+						children: a("path", {
+							class: "line",
+							d: "M11 11l3 3M7 2.500a4.500 4.500 0 1 1 0 9a4.500 4.500 0 0 1 0-9z"
+						})
+					}),
+					a("input", {
+						ref: input,
+						type: "search",
+						value: props.query,
+						"aria-label": `Filter ${props.name}`,
+						placeholder: props.hint ?? "Filter",
+						onInput: (e) => setParams({ q: e.currentTarget.value }),
+						onKeyDown: keys,
+						autocomplete: "off",
+						spellcheck: false
+					}),
+					a("kbd", {
+						"aria-hidden": "true",
+						children: "/"
+					})
+				]
+			}),
+			a("span", {
+				class: "count",
+				role: "status",
+				children: [props.shown < props.all && `${props.shown.toLocaleString("en")} of `, count(props.all, props.name.replace(/s$/, ""), props.name)]
+			}),
+			a("span", { class: "space" }),
+			props.children
+		]
+	});
+}
+function Head$1({ columns, order }) {
+	const by = order.replace(/^-/, "");
+	const down = order.startsWith("-");
+	const click = (c) => setParams({ sort: c.id === by ? down ? c.id : `-${c.id}` : `${c.first === -1 ? "-" : ""}${c.id}` });
+	return a("div", {
+		role: "row",
+		class: "head",
+		"aria-rowindex": 1,
+		children: columns.map((c) => a("div", {
+			role: "columnheader",
+			class: c.right ? "right" : void 0,
+			"aria-sort": c.id !== by ? void 0 : down ? "descending" : "ascending",
+			children: c.sort ? a("button", {
+				type: "button",
+				"aria-label": c.title || c.id,
+				onClick: () => click(c),
+				children: [c.title, a("span", {
+					"aria-hidden": "true",
+					class: "arrow",
+					children: c.id === by ? down ? "↓" : "↑" : ""
+				})]
+			}) : c.title || a("span", {
+				class: "spoken",
+				children: c.id
+			})
+		}, c.id))
+	});
+}
+function Bar({ open, actions, row }) {
+	return a("div", {
+		class: "hints",
+		children: [
+			a("span", {
+				"aria-hidden": "true",
+				children: [
+					a("kbd", { children: "↑" }),
+					a("kbd", { children: "↓" }),
+					" move"
+				]
+			}),
+			open && a("span", {
+				"aria-hidden": "true",
+				children: [a("kbd", { children: "↵" }), " open"]
+			}),
+			actions.map((a$2) => a("button", {
+				type: "button",
+				disabled: row === void 0 || !(a$2.when?.(row) ?? true),
+				onClick: () => row !== void 0 && a$2.run(row),
+				children: [
+					a("kbd", {
+						"aria-hidden": "true",
+						children: a$2.key === "Delete" ? "Del" : a$2.key
+					}),
+					" ",
+					a$2.label
+				]
+			}, a$2.key)),
+			a("span", {
+				"aria-hidden": "true",
+				children: [a("kbd", { children: "?" }), " all keys"]
+			})
+		]
+	});
+}
+function useSelection(props, ids, box, height) {
+	const [id, set] = s("");
+	const focus = _("");
+	const move = (step) => {
+		const at = ids.indexOf(id);
+		const next = ids[Math.max(0, Math.min(ids.length - 1, at < 0 ? step > 0 ? 0 : ids.length - 1 : at + step))];
+		if (next === void 0 || !box.current) return;
+		focus.current = next;
+		reveal(box.current, ids.indexOf(next), height);
+		set(next);
+	};
+	d(() => {
+		if (!focus.current) return;
+		const row = box.current?.querySelector(`[data-id="${CSS.escape(focus.current)}"]`);
+		if (!row) return;
+		focus.current = "";
+		(row.querySelector("a.open") ?? row).focus({ preventScroll: true });
+	});
+	const page = Math.max(1, Math.floor((box.current?.clientHeight ?? 0) / height) - 2);
+	const selected = () => props.rows.get(id);
+	useKeys("Lists", [
+		{
+			key: "j",
+			label: "next row",
+			run: () => move(1)
+		},
+		{
+			key: "k",
+			label: "previous row",
+			run: () => move(-1)
+		},
+		{
+			key: "ArrowDown",
+			run: () => move(1)
+		},
+		{
+			key: "ArrowUp",
+			run: () => move(-1)
+		},
+		{
+			key: "PageDown",
+			run: () => move(page)
+		},
+		{
+			key: "PageUp",
+			run: () => move(-page)
+		},
+		{
+			key: "Home",
+			run: () => move(-1e400)
+		},
+		{
+			key: "End",
+			run: () => move(1e400)
+		},
+		{
+			key: "Enter",
+			label: "open",
+			run: () => {
+				const row = selected();
+				if (row && props.href) go(props.href(row));
+			}
+		},
+		...(props.actions ?? []).map((a) => ({
+			key: a.key,
+			label: a.label,
+			run: () => {
+				const row = selected();
+				if (row && (a.when?.(row) ?? true)) a.run(row);
+			}
+		}))
+	]);
+	return {
+		id,
+		set
+	};
+}
+function reveal(box, index, height) {
+	const head = box.querySelector(".head")?.offsetHeight ?? 0;
+	const top = index * height;
+	const room = box.clientHeight - head;
+	if (top < box.scrollTop) box.scrollTop = top;
+	else if (top + height > box.scrollTop + room) box.scrollTop = top + height - room;
+}
+function useWidth(element) {
+	const [width, setWidth] = s(innerWidth);
+	y(() => {
+		if (!element.current) return;
+		const resized = new ResizeObserver(([entry]) => setWidth(Math.round(entry?.contentRect.width ?? 0)));
+		resized.observe(element.current);
+		return () => resized.disconnect();
+	}, [element.current]);
+	return width;
 }
 // src/parts/pending.tsx
 function Pending({ error }) {
@@ -99,384 +1137,6 @@ function Stale({ error }) {
 		role: "alert",
 		children: ["This may be out of date: ", error]
 	}) : null;
-}
-// src/service/full.ts
-var PAUSE = "skep.schedule.pause";
-var MAINTENANCE = "skep.host.pause";
-var FILE_LABELS = {
-	Secrets: [
-		"skep.backup.secret",
-		"skep.host.certificate",
-		"skep.host.auth"
-	],
-	Configs: [MAINTENANCE]
-};
-var TARGETS = {
-	cpu: "CPU",
-	memory: "memory",
-	connections: "connections",
-	accepts: "new connections per second",
-	each: "value"
-};
-var nameOf$1 = (service) => text(service.Spec["Name"]);
-function label(service, name) {
-	return text(at(service?.Spec, "Labels", name)).trim();
-}
-function labelUsers(services, table) {
-	const found = new Map();
-	for (const service of services) for (const key of FILE_LABELS[table]) {
-		const name = label(service, key);
-		if (name) found.set(name, [...found.get(name) ?? [], {
-			id: service.ID,
-			label: key
-		}]);
-	}
-	return found;
-}
-function hostsOf(service) {
-	return label(service, "skep.host").split(/[,\s]+/).filter(Boolean);
-}
-function isPaused(service) {
-	return /^(true|yes|on|1)$/i.test(label(service, PAUSE));
-}
-function nextRun(service, now) {
-	const next = service.Schedule?.NextRun;
-	const after = label(service, "skep.schedule.after");
-	if (next) return `next run in ${duration(seconds(next) - now)}`;
-	if (isPaused(service)) return "the schedule is paused";
-	return after ? `runs when all of these jobs have succeeded again: ${after}` : "no next run";
-}
-function scaleRange(service) {
-	const max = label(service, "skep.scale.max");
-	return max && `${label(service, "skep.scale.min") || 1} to ${max} tasks`;
-}
-function scaleTargets(service) {
-	return Object.entries(TARGETS).map(([key, word]) => [word, label(service, `skep.scale.${key}`)]).filter(([, value]) => value).map(([word, value]) => `${word} ${value}${value?.endsWith("%") ? " of its reservation or limit" : ""}`).join(", ");
-}
-var isWatching = (service) => label(service, "skep.scale.mode") === "watch";
-function ending(service, now) {
-	const end = seconds(label(service, "skep.expires"));
-	if (!end) return "";
-	return end > now ? `ends in ${duration(end - now)}` : "ends within minutes";
-}
-function traits(service, now) {
-	const range = scaleRange(service);
-	return [
-		label(service, "skep.host.pause") && "in maintenance",
-		service.Scale?.Asleep ? "sleeps" : "",
-		range && `${isWatching(service) ? "would scale" : "scales"} from ${range}`,
-		service.Schedule ? nextRun(service, now) : "",
-		ending(service, now)
-	].filter(Boolean);
-}
-// src/hosts/link.tsx
-function HostLink({ address, plain }) {
-	if (!/^[a-z0-9.-]+(\/[\w./~%-]*)?$/i.test(address)) return a($, { children: address });
-	return a("a", {
-		href: `${plain ? "http" : "https"}://${address}`,
-		target: "_blank",
-		rel: "noreferrer",
-		children: address
-	});
-}
-// src/volumes/model.ts
-function backupState(backup, now) {
-	if (!backup) return {
-		kind: "waiting",
-		text: "none"
-	};
-	const age = backup.Last && `${duration(now - seconds(backup.Last.Time))} ago`;
-	if (backup.Failure) return {
-		kind: "failed",
-		text: `failed, ${age ? `the last good one was ${age}` : "there is none yet"}`
-	};
-	if (backup.IsOverdue) return {
-		kind: "failed",
-		text: `overdue, ${age ? `the last one was ${age}` : "there is none yet"}`
-	};
-	if (!age) return {
-		kind: "waiting",
-		text: backup.StartedAt ? "the first one is running" : "none yet"
-	};
-	if (backup.Warning) return {
-		kind: "waiting",
-		text: `${age}, with a warning`
-	};
-	return {
-		kind: "running",
-		text: backup.IsUnchanged ? `${age}, unchanged since` : age
-	};
-}
-function checkState({ Check }, now) {
-	if (!Check) return {
-		kind: "off",
-		text: "none"
-	};
-	const [age, all] = [duration(now - seconds(Check.Time)), count(Check.Backups, "backup")];
-	return Check.Damaged > 0 ? {
-		kind: "failed",
-		text: `${age} ago: ${Check.Damaged} of ${all} damaged`
-	} : {
-		kind: "running",
-		text: `${age} ago: no damage in ${all}`
-	};
-}
-function standbyState(standby, node, now) {
-	const on = `on ${node(standby.Node)}`;
-	if (standby.State === "current") return standby.Error ? {
-		kind: "failed",
-		text: `${on} is not being updated`
-	} : {
-		kind: "running",
-		text: `${on} is up to date`
-	};
-	if (standby.State === "outdated") return {
-		kind: standby.Error ? "failed" : "waiting",
-		text: `${on} has been out of date for ${duration(now - seconds(standby.Since))}`
-	};
-	return standby.Error ? {
-		kind: "failed",
-		text: `${on} does not take over`
-	} : {
-		kind: "starting",
-		text: `${on} is taking over`
-	};
-}
-function recordsOf(services) {
-	const found = new Map();
-	for (const service of services) {
-		const named = (at(service.Spec, "TaskTemplate", "ContainerSpec", "Mounts") ?? []).filter((m) => at(m, "Type") === "volume" && at(m, "Source")).map((m) => text(at(m, "Source")));
-		const saved = label(service, "skep.backup.dump") ? [] : Object.keys(service.Backup?.Volumes ?? {});
-		for (const Name of new Set([...named.filter((name) => saved.length === 0 || !name.includes("{{")), ...saved])) found.set(Name, {
-			Name,
-			NodeID: "",
-			Services: [...found.get(Name)?.Services ?? [], nameOf$1(service)]
-		});
-	}
-	return [...found.values()];
-}
-function volumesOf(records, services, nodes, now) {
-	const byName = new Map(services.map((s) => [nameOf$1(s), s]));
-	return records.map((record) => {
-		const users = record.Services.flatMap((name) => byName.get(name) ?? []);
-		const files = users.find((s) => s.Backup?.Volumes[record.Name] && !label(s, "skep.backup.dump"));
-		const dump = files ? void 0 : users.find((s) => s.Backup && label(s, "skep.backup.dump"));
-		const dumps = Object.values(dump?.Backup?.Volumes ?? {});
-		const owner = files ?? dump ?? users.find((s) => s.Backup);
-		const parts = {
-			backup: files?.Backup?.Volumes[record.Name] ?? dumps.find((one) => backupState(one, now).kind !== "running") ?? dumps[0] ?? (owner && {}),
-			nextBackup: owner?.Backup?.NextRun,
-			schedule: owner && {
-				name: dump ? `${nameOf$1(dump)}.dump` : record.Name,
-				to: label(owner, "skep.backup.to"),
-				keep: label(owner, "skep.backup.keep")
-			},
-			isDump: !!dump,
-			standby: users.flatMap((s) => s.Standbys ?? []).find((s) => s.Volumes.includes(record.Name)),
-			move: users.map((s) => s.VolumeMove).find((m) => m?.Volumes.includes(record.Name) && !hasEnded(m))
-		};
-		return {
-			...record,
-			...parts,
-			...condition(record, parts.backup, parts.standby, nodes, now)
-		};
-	});
-}
-function condition(record, backup, standby, nodes, now) {
-	if (record.Services.length === 0) return {
-		kind: "off",
-		text: "no service uses it"
-	};
-	const holder = nodes.get(record.NodeID);
-	if (record.NodeID && holder?.State !== "ready") return {
-		kind: "lost",
-		text: holder ? `its node ${holder.Name} is ${holder.State}` : "its node was removed"
-	};
-	const saved = backupState(backup, now);
-	const copy = standby && standbyState(standby, (id) => nodes.get(id)?.Name ?? "a removed node", now);
-	const states = [{
-		kind: saved.kind,
-		text: backup ? `backup: ${saved.text}` : "no backup"
-	}, ...copy ? [{
-		kind: copy.kind,
-		text: `the standby ${copy.text}`
-	}] : []];
-	return states.find((s) => s.kind === "failed") ?? states.find((s) => s.kind !== "running") ?? {
-		kind: "running",
-		text: ""
-	};
-}
-var hasEnded = (move) => move.Step === "done" || move.Step === "cancelled";
-function step(move, node) {
-	const [from, to, volumes] = [
-		node(move.From),
-		node(move.To),
-		move.Volumes.join(", ")
-	];
-	const service = move.Service ?? "The service";
-	if (move.Step === "cancelled") return move.IsRestore ? `Nothing was restored: ${move.Error}` : `${volumes} did not move: ${move.Error}. The files stay on ${from}.`;
-	if (move.Step === "done") return move.IsRestore ? `${volumes}: restored on ${to}. Replaced files are kept for a day.` : `${volumes}: moved to ${to}. ${from} keeps its files for a day.`;
-	return ({
-		copying: `Copying ${move.Size ? `${bytes(move.Size)}${typeof move.Sent === "number" ? ` (${Math.min(100, Math.floor(move.Sent * 100 / move.Size))} %)` : ""}` : volumes} to ${to}.`,
-		preparing: move.IsRestore ? "Replacing the files." : "Copying the latest changes.",
-		stopping: `${service} is being stopped.`,
-		"last-pass": move.IsRestore ? "Replacing the files." : `Copying the last changes. ${service} is stopped.`,
-		switched: `${service} starts on ${to}.`
-	}[move.Step] ?? move.Step) + (move.Error ? ` Trying again after an error: ${move.Error}` : "");
-}
-// src/service/traits.tsx
-var MAX_HOSTS = 3;
-var indexes = new WeakMap();
-var useServices = () => usePolled("/services");
-var useService = (id) => usePolled(`/services/${id}`, {
-	read: get,
-	pause: 2e3,
-	isSmall: true
-}).value;
-var nodeName = (id) => store.Nodes.get(id)?.Name ?? "a removed node";
-function ListedTraits({ id, fallback }) {
-	const all = useServices().value;
-	if (all && !indexes.has(all)) indexes.set(all, new Map(all.map((s) => [s.ID, s])));
-	return a(Traits, {
-		service: all && indexes.get(all)?.get(id),
-		fallback
-	});
-}
-function Traits({ service, fallback }) {
-	if (!service) return a($, { children: fallback });
-	const hosts = hostsOf(service);
-	const worst = [Object.values(service.Backup?.Volumes ?? {}).map((backup) => ({
-		...backupState(backup, now()),
-		of: "backup:"
-	})), (service.Standbys ?? []).map((standby) => ({
-		...standbyState(standby, nodeName, now()),
-		of: "standby"
-	}))].flatMap((all) => all.find((state) => state.kind !== "running") ?? all[0] ?? []);
-	const parts = [
-		...hosts.slice(0, MAX_HOSTS).map((host) => a(HostLink, { address: host })),
-		...hosts.length > MAX_HOSTS ? [a("a", {
-			href: href("hosts"),
-			children: [hosts.length - MAX_HOSTS, " more"]
-		})] : [],
-		...traits(service, now()),
-		...worst.map((state) => a("span", {
-			class: state.kind === "running" ? void 0 : state.kind,
-			children: [
-				state.of,
-				" ",
-				state.text
-			]
-		}))
-	];
-	if (parts.length === 0) return a($, { children: fallback });
-	return a("span", {
-		class: "soft",
-		children: parts.map((part, i) => a("span", { children: [i > 0 && " · ", part] }, i))
-	});
-}
-function PreviewNote({ services }) {
-	const ids = new Set(services.map((s) => s.ID));
-	const own = (useServices().value ?? []).filter((s) => ids.has(s.ID));
-	const end = own.map((s) => ending(s, now())).find(Boolean);
-	const [host] = own.flatMap(hostsOf);
-	return end ? a("span", {
-		class: "soft",
-		children: [
-			"preview",
-			host && a($, { children: [" at ", a(HostLink, { address: host })] }),
-			", ",
-			end
-		]
-	}) : null;
-}
-function ScaleNote({ id }) {
-	const service = useService(id);
-	if (!service || !scaleRange(service) || isWatching(service)) return null;
-	return a("p", {
-		class: "waiting",
-		role: "note",
-		children: [
-			"Autoscaling keeps this service at ",
-			scaleRange(service),
-			", so the load determines the number. To change the range, set the labels skep.scale.min and skep.scale.max."
-		]
-	});
-}
-// src/hosts/model.ts
-var addressOf = (host) => host.Host + (host.Path && host.Path !== "/" ? host.Path : "");
-function certificate(host, entry, now) {
-	if (host.ExpiresAt) {
-		const left = seconds(host.ExpiresAt) - now;
-		const renewal = seconds(host.RenewsAt) - now;
-		if (left <= 0) return {
-			kind: "failed",
-			text: "expired",
-			valid: false
-		};
-		const kind = host.Error ? "waiting" : "running";
-		if (host.OwnCertificate) return {
-			kind,
-			text: `own, expires in ${duration(left)}`,
-			valid: true
-		};
-		return {
-			kind,
-			text: renewal > 0 ? `valid, renews in ${duration(renewal)}` : `valid for ${duration(left)}, is being renewed`,
-			valid: true
-		};
-	}
-	if (host.OwnCertificate) return {
-		kind: "failed",
-		text: "own, cannot be read",
-		valid: false
-	};
-	if (!entry.CA) return {
-		kind: "waiting",
-		text: "waits for a certificate authority",
-		valid: false
-	};
-	return host.Error || entry.Error ? {
-		kind: "failed",
-		text: "waits after an error",
-		valid: false
-	} : {
-		kind: "starting",
-		text: "requested",
-		valid: false
-	};
-}
-function entryProblems(entry, now) {
-	if (entry.Hosts.length === 0) return [];
-	const notes = entry.Hosts.flatMap((host) => host.Warnings ?? []);
-	if (!entry.CA && entry.Hosts.some((host) => !host.OwnCertificate)) notes.push("To get certificates from Let's Encrypt and accept its terms of service: skep entry set --email ADDRESS");
-	if (entry.Error) notes.push(`${entry.CA}: ${entry.Error}`);
-	for (const host of entry.Hosts) {
-		const wait = seconds(host.NextAttempt) - now;
-		if (host.Error) notes.push(`${host.Wildcard || host.Host}: ${host.Error}${wait > 0 ? ` (next attempt in ${duration(wait)})` : ""}`);
-	}
-	if (entry.Nodes.length === 0 && entry.NodeConstraints?.length) notes.push(`No node accepts requests: none has ${entry.NodeConstraints.join(", ")}`);
-	for (const node of entry.Nodes) if (node.Error) notes.push(`${node.Hostname}: ${node.Error}`);
-	return [...new Set(notes)];
-}
-function obstacle(host, entry, service, now) {
-	if (entry.Nodes.every((node) => node.Error)) return "no node accepts requests";
-	if (service.maintenance) return "in maintenance";
-	if (host.Tasks === 0 && !service.asleep && !host.RedirectsTo) return "no task runs";
-	if (host.Failing) return "answers with errors";
-	return service.plain || certificate(host, entry, now).valid ? "" : "no valid certificate";
-}
-var hostOf = (address) => address.replace(/\/.*/, "");
-var isError = (request) => request.Status >= 500;
-function byAddress(requests, addresses) {
-	const found = new Map();
-	for (const request of requests) {
-		const segments = request.Path.split("/");
-		const paths = segments.map((_, i) => segments.slice(0, segments.length - i).join("/"));
-		const address = [request.Host, request.Host.replace(/^[^.]*/, "*")].flatMap((host) => paths.map((path) => host + path)).find((one) => addresses.has(one)) ?? request.Host;
-		if (!found.has(address)) found.set(address, []);
-		found.get(address)?.push(request);
-	}
-	return found;
 }
 var READER = {
 	pause: 5e3,
@@ -506,7 +1166,7 @@ var Status$1 = ({ request: r }) => a($, { children: [
 	" ",
 	r.Status
 ] });
-var COLUMNS$5 = [
+var COLUMNS$7 = [
 	{
 		id: "time",
 		title: "Time",
@@ -597,7 +1257,7 @@ function Requests({ address, addresses, service, logs }) {
 			name: "requests",
 			rows,
 			version: 0,
-			columns: COLUMNS$5,
+			columns: COLUMNS$7,
 			sort: "-time",
 			hint: "Filter: path, status:502",
 			tools: a("span", {
@@ -636,50 +1296,6 @@ function Requests({ address, addresses, service, logs }) {
 }
 // src/hosts/screen.tsx
 var RECENT = 3600;
-function rowsOf(services, entry) {
-	const byName = new Map(services.map((s) => [nameOf$1(s), s]));
-	const stateOf = (s) => ({
-		asleep: !!s?.Scale?.Asleep,
-		maintenance: !!label(s, MAINTENANCE),
-		plain: label(s, "skep.host.plain") === "allow",
-		logs: label(s, "skep.host.log")
-	});
-	if (entry) return entry.Hosts.map((host) => {
-		const state = stateOf(byName.get(host.Service));
-		const found = certificate(host, entry, now());
-		const text = obstacle(host, entry, state, now());
-		const kind = state.maintenance ? "waiting" : text && (found.valid || host.Tasks === 0 && !state.asleep) ? "failed" : found.kind;
-		return {
-			address: addressOf(host),
-			service: host.Service,
-			kind,
-			obstacle: text,
-			...state,
-			host,
-			certificate: found
-		};
-	});
-	return services.flatMap((s) => hostsOf(s).map((address) => {
-		const state = stateOf(s);
-		const text = state.maintenance ? "in maintenance" : !state.asleep && store.summary(s.ID).running === 0 ? "no task runs" : "";
-		return {
-			address,
-			service: nameOf$1(s),
-			kind: state.maintenance ? "waiting" : text ? "failed" : "off",
-			obstacle: text,
-			...state
-		};
-	}));
-}
-function useHosts() {
-	const services = useServices();
-	const entry = usePolled(isAdmin() ? "/skep/v1/entry" : void 0);
-	return {
-		value: A(() => services.value && (entry.value || !isAdmin()) ? rowsOf(services.value, entry.value) : void 0, [services.value, entry.value]),
-		error: entry.error ?? services.error ?? "",
-		entry: entry.value
-	};
-}
 function withErrors(rows, log) {
 	if (!log) return rows;
 	const recent = log.requests.filter((r) => now() - seconds(r.Time) < RECENT);
@@ -690,16 +1306,14 @@ function withErrors(rows, log) {
 		errors: `${errors.get(r.address)?.length ?? 0}${more}`
 	});
 }
-var hostHref = (r) => href("hosts", ...r.address.split("/"));
 var errorCount = (r) => parseInt(r.errors ?? "0", 10);
 var canRenew = (r) => !!r.host?.ExpiresAt && !r.host.OwnCertificate;
 var maintain = (r) => openDialog(`Maintenance of ${r.service}`, (close) => a(Maintenance, {
 	row: r,
 	close
 }));
-var isOnlyPlain = (r) => r.plain && r.certificate?.valid === false;
 var stateText = (r) => r.obstacle || (r.host?.RedirectsTo ? `redirects to ${r.host.RedirectsTo}` : r.asleep ? "sleeps; a request starts it" : isOnlyPlain(r) ? "HTTP only" : "");
-var State = ({ row }) => a("span", {
+var State$1 = ({ row }) => a("span", {
 	class: row.obstacle ? row.kind : "soft",
 	children: stateText(row)
 });
@@ -711,7 +1325,7 @@ var RowMark = ({ row }) => a(Mark, {
 	kind: row.kind,
 	label: row.obstacle || (row.certificate?.text ?? "certificate unknown")
 });
-var COLUMNS$4 = [
+var COLUMNS$6 = [
 	{
 		id: "state",
 		title: "",
@@ -765,7 +1379,7 @@ var COLUMNS$4 = [
 		id: "condition",
 		title: "State",
 		width: "minmax(8rem, 2fr)",
-		cell: (r) => a(State, { row: r }),
+		cell: (r) => a(State$1, { row: r }),
 		sort: stateText
 	},
 	{
@@ -776,7 +1390,7 @@ var COLUMNS$4 = [
 		sort: (r) => r.host?.ExpiresAt ?? ""
 	}
 ];
-var ACTIONS$1 = [{
+var ACTIONS$3 = [{
 	key: "m",
 	label: "maintenance",
 	run: maintain
@@ -802,10 +1416,10 @@ function Hosts() {
 			name: "host names",
 			rows,
 			version: 0,
-			columns: COLUMNS$4,
+			columns: COLUMNS$6,
 			sort: "name",
 			urgent: (r) => bad(r.kind),
-			actions: mayChange() ? ACTIONS$1 : [],
+			actions: mayChange() ? ACTIONS$3 : [],
 			href: hostHref,
 			label: (r) => `Details of ${r.address}`,
 			fields: (r) => ({
@@ -829,7 +1443,7 @@ function Hosts() {
 				children: [
 					r.service,
 					" · ",
-					r.obstacle ? a(State, { row: r }) : a(Certificate, { row: r })
+					r.obstacle ? a(State$1, { row: r }) : a(Certificate, { row: r })
 				]
 			})] }),
 			empty: a($, { children: [
@@ -926,7 +1540,7 @@ function renew({ host }) {
 function Maintenance({ row, close }) {
 	const [config, setConfig] = s("");
 	const run = async () => {
-		await change(row.service, (spec) => withLabel(spec, MAINTENANCE, config));
+		await change$1(row.service, (spec) => withLabel(spec, MAINTENANCE, config));
 		refresh();
 		toast(`The maintenance of ${row.service} has ${config ? "begun" : "ended"}.`);
 	};
@@ -972,869 +1586,295 @@ function Maintenance({ row, close }) {
 		]
 	});
 }
-// src/volumes/backup.tsx
-var backupsPath = (volume, work) => `/skep/v1/swarm-backups/${encodeURIComponent(volume)}/${work}`;
-function complete(name, work) {
-	const isAnswer = (error) => error instanceof ApiError && error.status !== 0;
-	return again(() => call("POST", backupsPath(name, work), {}), null, isAnswer).finally(refresh);
-}
-function backUp({ Name, schedule, isDump }) {
-	if (!schedule) return;
-	confirmAction({
-		title: `Back up ${Name} now?`,
-		label: "Back up",
-		outlasts: true,
-		command: skep("volume", "backup", schedule.name),
-		children: a($, { children: [a("p", {
-			class: "d-break",
-			children: [
-				"The backup goes to ",
-				schedule.to,
-				". ",
-				isDump ? "It contains the output of the service's dump command." : "The containers are frozen for the last changes, usually for less than a second."
-			]
-		}), schedule.keep && a("p", {
-			class: "waiting",
-			role: "note",
-			children: [
-				"The service keeps ",
-				schedule.keep,
-				", so this backup replaces an earlier one of the same day or period. If data was lost since then, restore first."
-			]
-		})] }),
-		run: async () => {
-			const { Backups, Hostname } = await complete(schedule.name, "make");
-			toast(Backups.map((b) => `${b.Volume} on ${Hostname} is backed up: ${bytes(b.Size)}, of which ${bytes(b.Sent ?? 0)} were sent.`).join(" "));
-		}
+// src/parts/tabs.tsx
+function Tabs({ name, tabs, children }) {
+	const open = tabs.find((t) => t.id === param("tab")) ?? tabs[0];
+	const select = (tab) => tab && setParams({
+		tab: tab === tabs[0] ? "" : tab.id,
+		q: "",
+		sort: ""
 	});
-}
-function checkBackups({ Name, schedule }) {
-	if (!schedule) return;
-	confirmAction({
-		title: `Check the backups of ${Name}?`,
-		label: "Check",
-		outlasts: true,
-		command: skep("volume", "backups", "--check", schedule.name),
-		children: a("p", {
-			class: "d-break",
-			children: [
-				"A node reads all backups from ",
-				schedule.to,
-				". That can take hours, and some providers charge for it. The check ends if you close this browser tab."
-			]
-		}),
-		run: async () => {
-			const { Backups } = await complete(schedule.name, "check");
-			if (Backups.length === 0) throw new Error(`No backups were found in ${schedule.to}.`);
-			const damaged = Backups.filter((b) => b.Damaged || b.Damage);
-			const newest = damaged.at(-1);
-			if (newest) throw new Error(`${damaged.length} of ${count(Backups.length, "backup")} damaged. The backup of ${moment$1(seconds(newest.Time))}: ${newest.Damage}`);
-			toast(`No damage in ${count(Backups.length, "backup")} of ${Name}.`);
-		}
-	});
-}
-// src/volumes/follow.tsx
-var POLL = 300;
-var PATIENCE = 3e4;
-var movePath = (volume) => `/skep/v1/volumes/${encodeURIComponent(volume)}/move`;
-function useFollower(closed) {
-	const [move, setMove] = s();
-	const [abort] = s(() => new AbortController());
-	y(() => () => abort.abort(), []);
-	const follow = async (volume, id) => {
-		try {
-			const last = await untilEnded(volume, id, abort.signal, setMove);
-			if (last.Step === "cancelled") throw new Error(step(last, nodeName));
-			return last;
-		} finally {
-			if (abort.signal.aborted) toast(closed);
-			setMove(void 0);
-			refresh();
-		}
+	const keys = (event) => {
+		const step = event.key === "ArrowRight" ? 1 : event.key === "ArrowLeft" ? -1 : 0;
+		if (!step || !open) return;
+		event.preventDefault();
+		select(tabs[(tabs.indexOf(open) + step + tabs.length) % tabs.length]);
+		const list = event.currentTarget;
+		requestAnimationFrame(() => list.querySelector("[aria-selected=true]")?.focus());
 	};
-	return {
-		move,
-		signal: abort.signal,
-		follow
-	};
-}
-async function untilEnded(volume, id, signal, show) {
-	let answered = performance.now();
-	for (;;) {
-		const move = await get(movePath(volume), signal).catch((error) => {
-			if (error instanceof ApiError && (error.status === 0 || error.status >= 500) && performance.now() - answered < PATIENCE) return void 0;
-			throw new Error(`${error.message} The managers continue the work: see the screen Volumes.`);
-		});
-		if (move) {
-			if (move.ID !== id) throw new Error(`Another move or restore of ${volume} has begun.`);
-			if (hasEnded(move)) return move;
-			answered = performance.now();
-			show(move);
-		}
-		await new Promise((resolve) => setTimeout(resolve, POLL));
-	}
-}
-function Progress({ move }) {
-	if (!move) return null;
-	const cancel = () => void call("DELETE", movePath(move.Volumes[0] ?? "")).then(refresh, (error) => toast(error.message, { bad: true }));
-	return a("p", {
-		class: "d-progress",
-		role: "status",
+	return a($, { children: [a("div", {
+		class: "tabs",
+		role: "tablist",
+		"aria-label": name,
+		onKeyDown: keys,
 		children: [
-			step(move, nodeName),
-			" ",
-			mayChange() && move.Step !== "switched" && a("button", {
+			tabs.map((t) => a("button", {
 				type: "button",
-				class: "d-link",
-				onClick: cancel,
-				children: ["Cancel the ", move.IsRestore ? "restore" : "move"]
-			})
-		]
-	});
-}
-// src/volumes/fields.tsx
-var FLAGS = {
-	"--replace": ["Replace", "Put the volume that the target already has aside for a day"],
-	"--repin": ["Repin", "Change the constraints that bind the services to their node"],
-	"--alone": ["Alone", "Restore only this volume, not the others of its services"]
-};
-var permits = (flags) => Object.fromEntries(flags.map((flag) => [FLAGS[flag][0], true]));
-function Permissions(props) {
-	const { chosen, onChange } = props;
-	return a($, { children: props.all.filter((flag) => chosen.includes(flag) || props.error.includes(flag)).map((flag) => a("label", {
-		class: "d-check",
-		children: [a("input", {
-			type: "checkbox",
-			checked: chosen.includes(flag),
-			onChange: (e) => onChange(e.currentTarget.checked ? [...chosen, flag] : chosen.filter((f) => f !== flag))
-		}), a("span", { children: [
-			FLAGS[flag][1],
-			" (",
-			flag,
-			")"
-		] })]
-	}, flag)) });
-}
-function NodeChoice(props) {
-	return a("label", {
-		class: "field",
-		children: [a("span", { children: props.label }), a("select", {
-			value: props.value,
-			onChange: (e) => props.onChange(e.currentTarget.value),
-			children: [a("option", {
-				value: "",
-				children: props.none
-			}), props.nodes.map((n) => a("option", {
-				value: n.ID,
-				children: n.Name
-			}, n.ID))]
-		})]
-	});
-}
-// src/volumes/leaving.ts
-function fits(node, constraint) {
-	const [, key = "", operator, wanted = ""] = /^\s*(\S+?)\s*(==|!=)\s*(.*?)\s*$/.exec(constraint) ?? [];
-	const fields = {
-		"node.id": node.ID,
-		"node.hostname": node.Name,
-		"node.role": node.Role === "observer" ? "manager" : node.Role
-	};
-	const value = key.startsWith("node.labels.") ? node.Labels?.[key.slice(12)] ?? "" : fields[key];
-	return value === void 0 || value.toLowerCase() === wanted.toLowerCase() === (operator === "==");
-}
-function targets(nodes, from) {
-	return [...nodes].filter((n) => n.ID !== from && n.State === "ready" && n.Availability === "active").sort((a, b) => a.Name.localeCompare(b.Name));
-}
-function leaving(node, others, records, forecast, serviceName) {
-	const moves = (forecast.Moves ?? []).filter((m) => m.From === node.ID && m.To !== node.ID);
-	const rows = [...moves, ...(forecast.Waits ?? []).map((w) => ({
-		...w,
-		To: w.From === node.ID ? w.MoveTo ?? "" : ""
-	}))];
-	const found = new Map();
-	for (const record of records.filter((r) => r.NodeID === node.ID && r.Services.length > 0)) {
-		const own = rows.filter((row) => record.Services.includes(serviceName(row.Service)));
-		const planned = own.find((row) => row.To && record.Name.match(/\d+/g)?.includes(String(row.Slot))) ?? own.find((row) => row.To);
-		const to = own.length > 0 ? planned?.To : others.find((other) => (record.Constraints ?? []).every((c) => fits(other, c)))?.ID;
-		found.set(record.Name, {
-			volume: record.Name,
-			services: record.Services,
-			idle: own.length === 0,
-			to: to ?? ""
-		});
-	}
-	for (const move of moves) for (const volume of move.Volumes ?? []) if (!found.has(volume) && !volume.includes("{{")) found.set(volume, {
-		volume,
-		services: [serviceName(move.Service)],
-		idle: false,
-		to: move.To
-	});
-	return [...found.values()].map((one) => node.State === "ready" ? one : {
-		...one,
-		to: ""
-	});
-}
-// src/volumes/move.tsx
-function moveVolume(volume) {
-	openDialog(`Move ${volume.Name}`, (close) => a(MoveDialog, {
-		volume,
-		close
-	}));
-}
-function MoveDialog({ volume, close }) {
-	const [to, setTo] = s("");
-	const [flags, setFlags] = s([]);
-	const [refusal, setRefusal] = s("");
-	const { move, follow } = useFollower(`The managers continue the move of ${volume.Name}.`);
-	const run = async () => {
-		const begun = await call("POST", movePath(volume.Name), {
-			Node: to,
-			...permits(flags)
-		}).catch((error) => {
-			setRefusal(error.message);
-			throw error;
-		});
-		toast(step(await follow(volume.Name, begun.ID), nodeName));
-	};
-	const choose = (id) => {
-		setTo(id);
-		setFlags([]);
-		setRefusal("");
-	};
-	const from = nodeName(volume.NodeID);
-	return a(Confirm, {
-		title: `Move ${volume.Name}?`,
-		label: "Move",
-		close,
-		run,
-		disabled: !to,
-		command: skep("volume", "move", ...flags, volume.Name, to ? nodeName(to) : "NODE"),
-		children: [
-			a("p", { children: [
-				"The tasks of ",
-				volume.Services.join(", "),
-				" keep running during the copy, stop for the last changes, and start on the other node. Their other volumes move, too. ",
-				from,
-				" keeps its files for a day."
-			] }),
-			a("fieldset", {
-				class: "d-fields",
-				disabled: !!move,
-				children: [a(NodeChoice, {
-					label: `From ${from} to`,
-					none: "Choose a node…",
-					nodes: targets(store.Nodes.values(), volume.NodeID),
-					value: to,
-					onChange: choose
-				}), a(Permissions, {
-					all: ["--replace", "--repin"],
-					error: refusal,
-					chosen: flags,
-					onChange: setFlags
+				role: "tab",
+				id: `tab-${t.id}`,
+				"aria-selected": t === open,
+				"aria-controls": "tab-content",
+				tabIndex: t === open ? 0 : -1,
+				onClick: () => select(t),
+				children: [t.title, t.count !== void 0 && a("span", {
+					class: "number",
+					children: t.count.toLocaleString("en")
 				})]
-			}),
-			a(Progress, { move })
+			}, t.id)),
+			a("span", { class: "space" }),
+			children
 		]
+	}), a("div", {
+		class: "panel",
+		role: "tabpanel",
+		id: "tab-content",
+		"aria-labelledby": `tab-${open?.id}`,
+		children: open?.content()
+	}, open?.id)] });
+}
+// src/parts/spark.tsx
+var WIDTH = 48;
+var HEIGHT = 16;
+function Spark({ values }) {
+	if (values.length < 3) return null;
+	const top = Math.max(.1, 1.25 * Math.max(...values));
+	const points = values.map((v, i) => `${(i / (values.length - 1) * WIDTH).toFixed(1)},${(15 - v / top * 14).toFixed(1)}`);
+	return a("svg", {
+		class: "spark",
+		width: WIDTH,
+		height: HEIGHT,
+		viewBox: `0 0 ${WIDTH} ${HEIGHT}`,
+		"aria-hidden": "true",
+		children: a("polyline", { points: points.join(" ") })
 	});
 }
-// src/volumes/restore.tsx
-var describe$1 = (backup) => `${moment$1(seconds(backup.Time))} (${duration(now() - seconds(backup.Time))} ago, ${bytes(backup.Size)})`;
-var keyOf = (backup) => `${backup.Time} ${backup.Origin}`;
-function useAnswer(target, body) {
-	const key = body && JSON.stringify(body);
-	const [state, setState] = s({});
-	y(() => {
-		if (!key) return;
-		const abort = new AbortController();
-		again(() => call("POST", target, body, abort.signal), abort.signal).then((answer) => setState({
-			answer,
-			key
-		}), (error) => abort.signal.aborted || setState({
-			error: error.message,
-			key
-		}));
-		return () => abort.abort();
-	}, [target, key]);
-	return state.key === key ? state : {};
-}
-function restoreVolume(volume) {
-	openDialog(`Restore ${volume.Name}`, (close) => a(Restore, {
-		volume,
-		close
-	}));
-}
-function Restore({ volume: { Name, NodeID }, close }) {
-	const [node, setNode] = s("");
-	const [picked, setPicked] = s("");
-	const [flags, setFlags] = s([]);
-	const { move, follow } = useFollower(`The managers continue the restore of ${Name}.`);
-	const listed = useAnswer(backupsPath(Name, "list"), { Node: node });
-	const backups = (listed.answer?.Backups ?? []).filter((b) => !b.Damaged).toReversed();
-	const backup = backups.find((b) => keyOf(b) === picked);
-	const selection = backup ? {
-		Until: Math.floor(seconds(backup.Time)),
-		Origin: backup.Origin
-	} : {};
-	const body = backups.length > 0 ? {
-		Node: node,
-		...selection,
-		...permits(flags)
-	} : void 0;
-	const { answer: chosen, error = listed.error ?? "" } = useAnswer(backupsPath(Name, "choose"), body);
-	const run = async () => {
-		const begun = await call("POST", backupsPath(Name, "restore"), {
-			...body,
-			Node: chosen?.NodeID,
-			Backups: chosen?.Backups
-		});
-		toast(step(await follow(Name, begun.ID), nodeName));
-	};
-	const options = [
-		...backup ? [
-			"--at",
-			`${backup.Time.slice(0, 19)}Z`,
-			"--origin",
-			backup.Origin
-		] : [],
-		...node ? ["--node", nodeName(node)] : [],
-		...flags
-	];
-	return a(Confirm, {
-		title: `Restore ${Name}?`,
-		label: "Restore",
-		danger: true,
-		typed: Name,
-		close,
-		run,
-		disabled: !chosen,
-		command: skep("volume", "restore", ...options, Name),
-		children: [
-			a("fieldset", {
-				class: "d-fields",
-				disabled: !!move,
-				children: [
-					a("label", {
-						class: "field",
-						children: [a("span", { children: "Backup" }), a("select", {
-							value: backup ? picked : "",
-							onChange: (e) => setPicked(e.currentTarget.value),
-							children: [a("option", {
-								value: "",
-								children: "The last one"
-							}), backups.map((b) => a("option", {
-								value: keyOf(b),
-								children: describe$1(b)
-							}, keyOf(b)))]
-						})]
-					}),
-					a(NodeChoice, {
-						label: "Node",
-						none: `${nodeName(NodeID)}, which has the volume`,
-						nodes: targets(store.Nodes.values(), NodeID),
-						value: node,
-						onChange: setNode
-					}),
-					a(Permissions, {
-						all: ["--alone", "--repin"],
-						error,
-						chosen: flags,
-						onChange: setFlags
-					})
-				]
-			}),
-			error ? a("p", {
-				class: "error",
-				role: "alert",
-				children: error
-			}) : chosen ? a(Question, { chosen }) : listed.answer && !body ? a("p", {
-				class: "error",
-				role: "alert",
-				children: [Name, " has no readable backup."]
-			}) : a("p", {
-				class: "d-forecast faint",
-				"aria-busy": "true",
-				children: "Reading the backups…"
-			}),
-			a(Progress, { move })
-		]
-	});
-}
-function Question({ chosen }) {
-	const stopped = chosen.Services.filter((s) => s.HasTask).map((s) => s.Name).join(", ");
-	return a("div", {
-		class: "d-forecast",
-		role: "status",
-		children: [chosen.Backups.map((b) => a("p", { children: [
-			a("b", { children: b.Volume }),
-			" on ",
-			chosen.Hostname,
-			" gets the files of ",
-			describe$1(b),
-			"."
-		] }, b.Volume)), a("p", { children: [stopped && `This restarts ${stopped} on ${chosen.Hostname}. `, "Replaced files are kept for a day."] })]
-	});
-}
-// src/volumes/screen.tsx
-function useVolumes() {
-	const version = useStore("Nodes");
-	const services = useServices();
-	const records = usePolled(isAdmin() ? "/skep/v1/swarm-volumes" : void 0);
-	return {
-		value: A(() => {
-			const known = isAdmin() ? records.value : services.value && recordsOf(services.value);
-			return known && services.value && volumesOf(known, services.value, store.Nodes, now());
-		}, [
-			services.value,
-			records.value,
-			version
-		]),
-		error: records.error ?? services.error ?? ""
-	};
-}
-var holder = (v) => v.NodeID ? nodeName(v.NodeID) : "";
-var canMove = (v) => v.Services.length > 0 && !v.move;
-var canRestore = (v) => !!v.backup && !v.isDump && !v.move;
-var canBackUp = (v) => !!v.schedule && !v.move;
-var stateWord = (v) => v.text || "backed up";
-var Words = ({ state }) => a("span", {
-	class: state.kind === "running" ? void 0 : state.kind,
-	title: state.text,
-	children: state.text
-});
-var Saved = ({ volume: v }) => v.Services.length > 0 ? a($, { children: [v.isDump && "dump: ", a(Words, { state: backupState(v.backup, now()) })] }) : null;
-var Standby = ({ volume: v }) => v.standby ? a(Words, { state: standbyState(v.standby, nodeName, now()) }) : a("span", {
-	class: "faint",
-	children: "none"
-});
-var Users = ({ volume: v }) => v.Services.length > 0 ? a($, { children: v.Services.map((name, i) => a("span", { children: [i > 0 && ", ", a("a", {
-	href: href("services", name),
-	children: name
-})] }, name)) }) : a("span", {
-	class: "faint",
-	children: "no service"
-});
-var Holder = ({ volume: v }) => v.move ? a(Words, { state: {
-	kind: "starting",
-	text: step(v.move, nodeName)
-} }) : v.kind === "lost" ? a(Words, { state: v }) : a($, { children: holder(v) });
-var COLUMNS$3 = [
+// src/screens/services.tsx
+var COLUMNS$5 = [
 	{
 		id: "state",
 		title: "",
 		width: "16px",
-		cell: (v) => a(Mark, {
-			kind: v.kind,
-			label: stateWord(v)
-		}),
-		sort: (v) => SEVERITY.indexOf(v.kind)
+		cell: (s) => a(Mark, { kind: store.summary(s.ID).kind }),
+		sort: (s) => SEVERITY.indexOf(store.summary(s.ID).kind)
 	},
 	{
 		id: "name",
 		title: "Name",
-		width: "minmax(9rem, 2fr)",
-		cell: (v) => a("b", { children: v.Name }),
-		sort: (v) => v.Name
+		width: "minmax(10rem, 2.5fr)",
+		cell: (s) => a("b", { children: s.Name }),
+		sort: (s) => s.Name
 	},
 	{
-		id: "node",
-		title: "Node",
-		width: "minmax(7rem, 2fr)",
-		cell: (v) => a(Holder, { volume: v }),
-		sort: holder
+		id: "replicas",
+		title: "Replicas",
+		width: "4.5rem",
+		right: true,
+		first: -1,
+		cell: (s) => a(Replicas, { summary: store.summary(s.ID) }),
+		sort: (s) => store.summary(s.ID).target
 	},
 	{
-		id: "services",
-		title: "Used by",
-		width: "minmax(8rem, 2fr)",
-		drop: 1,
-		cell: (v) => a(Users, { volume: v }),
-		sort: (v) => v.Services.join()
+		id: "condition",
+		title: "State",
+		width: "minmax(14rem, 7fr)",
+		cell: (s) => a(Condition, { service: s }),
+		sort: (s) => trouble(store.summary(s.ID)) || "~"
 	},
 	{
-		id: "backup",
-		title: "Last verified backup",
-		width: "minmax(10rem, 3fr)",
-		cell: (v) => a(Saved, { volume: v }),
-		sort: (v) => seconds(v.backup?.Last?.Time)
-	},
-	{
-		id: "standby",
-		title: "Standby",
-		width: "minmax(10rem, 3fr)",
+		id: "updated",
+		title: "Last update",
+		width: "6rem",
+		first: -1,
 		drop: 2,
-		cell: (v) => a(Standby, { volume: v })
+		cell: (s) => a(Ago, { time: s.Updated }),
+		sort: (s) => s.Updated ?? 0
+	},
+	{
+		id: "image",
+		title: "Image",
+		width: "minmax(9rem, 2fr)",
+		drop: 4,
+		cell: (s) => a("span", {
+			class: "soft",
+			children: s.Image
+		}),
+		sort: (s) => s.Image ?? ""
+	},
+	{
+		id: "ports",
+		title: "Ports",
+		width: "minmax(6rem, 1fr)",
+		drop: 5,
+		cell: (s) => (s.Ports ?? []).map((p) => p.replace("/tcp", "")).join(", "),
+		sort: (s) => s.Ports?.[0] ?? ""
+	},
+	{
+		id: "cpu",
+		title: "CPU",
+		width: "7.5rem",
+		right: true,
+		first: -1,
+		drop: 3,
+		cell: (s) => a(Cpu, { id: s.ID }),
+		sort: (s) => store.usage(s.ID)?.[0] ?? -1
+	},
+	{
+		id: "memory",
+		title: "Memory",
+		width: "4.5rem",
+		right: true,
+		first: -1,
+		drop: 3,
+		cell: (s) => a(Memory, { id: s.ID }),
+		sort: (s) => store.usage(s.ID)?.[1] ?? -1
 	}
 ];
-var ACTIONS = [
+var ACTIONS$2 = [
 	{
-		key: "b",
-		label: "back up",
-		run: backUp,
-		when: canBackUp
+		key: "s",
+		label: "scale",
+		run: (s) => scaleService(s),
+		when: canScale
+	},
+	{
+		key: "u",
+		label: "update",
+		run: (s) => updateImage(s)
 	},
 	{
 		key: "r",
-		label: "restore",
-		run: restoreVolume,
-		when: canRestore
+		label: "roll back",
+		run: rollBack,
+		when: (s) => !!s.CanRollBack
 	},
 	{
-		key: "m",
-		label: "move",
-		run: moveVolume,
-		when: canMove
+		key: "x",
+		label: "shell",
+		run: shell
 	}
 ];
-function Volumes() {
-	const { value, error } = useVolumes();
-	const rows = A(() => new Map(value?.map((v) => [v.Name, v])), [value]);
-	if (!value) return a(Pending, { error });
-	return a($, { children: [a(Stale, { error }), a(List, {
-		name: "volumes",
+var VIEWS = [{
+	key: "l",
+	label: "logs",
+	run: (s) => go(`${href("services", s.Name)}?tab=logs`)
+}, {
+	key: "w",
+	label: "why",
+	run: (s) => go(`${href("services", s.Name)}?tab=why`)
+}];
+function Services({ rows = store.Services }) {
+	const version = useStore("Services", "Tasks", "Load");
+	return a(List, {
+		name: "services",
 		rows,
-		version: 0,
-		columns: COLUMNS$3,
+		version,
+		columns: COLUMNS$5,
 		sort: "name",
-		urgent: (v) => bad(v.kind),
-		actions: mayChange() ? ACTIONS : [],
-		href: (v) => href("volumes", v.Name),
-		label: (v) => v.Name,
-		hint: "Filter: name, node:m1, state:bad",
-		fields: (v) => ({
-			name: v.Name,
-			node: holder(v),
-			service: v.Services,
-			state: bad(v.kind) ? "bad" : "ok"
+		urgent: (s) => bad(store.summary(s.ID).kind),
+		href: (s) => href("services", s.Name),
+		label: (s) => s.Name,
+		actions: mayChange() ? [...VIEWS, ...ACTIONS$2] : VIEWS,
+		fields: (s) => ({
+			name: s.Name,
+			stack: s.Stack ?? "",
+			image: s.Image ?? "",
+			port: s.Ports ?? [],
+			state: states(store.summary(s.ID))
 		}),
-		small: (v) => a($, { children: [a("span", {
-			class: "line1",
-			children: [
-				a(Mark, {
-					kind: v.kind,
-					label: stateWord(v)
-				}),
-				a("b", { children: v.Name }),
-				holder(v)
-			]
-		}), a("span", {
-			class: "line2",
-			children: v.text ? a(Words, { state: v }) : a($, { children: ["backup ", a(Saved, { volume: v })] })
-		})] }),
-		empty: a($, { children: [
-			a("h2", { children: "No volumes yet" }),
-			a("p", { children: "The managers record a volume when a task mounts it:" }),
-			a(Copy, { text: "skep service create --name db --mount src=data,dst=/data IMAGE" })
-		] })
-	})] });
-}
-function VolumeScreen({ name }) {
-	useStore("Managers");
-	const { value, error } = useVolumes();
-	if (!value) return a(Pending, { error });
-	const volume = value.find((v) => v.Name === name);
-	if (!volume) return a("div", {
-		class: "empty",
-		children: [a("h1", { children: ["There is no volume ", name] }), a("p", { children: a("a", {
-			href: href("volumes"),
-			children: "All volumes"
-		}) })]
+		hint: "Filter: name, state:bad, stack:shop",
+		small: (s) => a(Small, { service: s }),
+		empty: a(FirstService, {})
 	});
-	const { backup, standby, nextBackup } = volume;
-	return a($, { children: [
-		a(Stale, { error }),
-		a(Title, {
-			kind: volume.kind,
-			state: stateWord(volume),
-			name,
-			note: volume.text,
-			children: isAdmin() && a("fieldset", {
-				class: "buttons d-below",
-				disabled: !mayChange(),
-				"aria-label": "Actions",
-				children: [
-					a("button", {
-						type: "button",
-						disabled: !canBackUp(volume),
-						onClick: () => backUp(volume),
-						children: "Back up…"
-					}),
-					a("button", {
-						type: "button",
-						disabled: !volume.schedule,
-						onClick: () => checkBackups(volume),
-						children: "Check…"
-					}),
-					a("button", {
-						type: "button",
-						disabled: !canRestore(volume),
-						onClick: () => restoreVolume(volume),
-						children: "Restore…"
-					}),
-					a("button", {
-						type: "button",
-						disabled: !canMove(volume),
-						onClick: () => moveVolume(volume),
-						children: "Move…"
-					})
-				]
-			})
-		}),
-		a("div", {
-			class: "d-page",
-			children: [
-				a(Progress, { move: volume.move }),
-				a(Facts$1, { facts: [
-					["Node", holder(volume)],
-					["Used by", a(Users, { volume })],
-					["Last verified backup", volume.Services.length > 0 && a($, { children: [a(Saved, { volume }), backup?.Last && backup.StartedAt && "; one is being made"] })],
-					["Last full check", backup?.Last && a(Words, { state: checkState(backup, now()) })],
-					["Target", volume.schedule?.to],
-					["Size of the backup", backup?.Last && bytes(backup.Last.Size)],
-					["Next backup", nextBackup && `in ${duration(seconds(nextBackup) - now())}`],
-					["Standby", a(Standby, { volume })],
-					["Other copies", volume.Copies?.map((copy) => nodeName(copy.NodeID)).join(", ")]
-				] }),
-				backup?.Failure && a("p", {
-					class: "error",
-					children: [
-						"The backup of ",
-						moment$1(seconds(backup.Failure.Time)),
-						" failed: ",
-						backup.Failure.Error
-					]
-				}),
-				backup?.Warning && a("p", {
-					class: "waiting",
-					children: ["Warning of the last backup: ", backup.Warning]
-				}),
-				standby?.Error && a("p", {
-					class: "error",
-					children: ["Standby: ", standby.Error]
-				}),
-				volume.isDump && a("p", {
-					class: "soft",
-					children: "The backups contain the output of a command instead of the files, so the page cannot restore them."
-				}),
-				!backup && volume.Services.length > 0 && a("p", {
-					class: "soft",
-					children: [
-						"For scheduled backups, give its service the labels ",
-						a("code", { children: "skep.backup" }),
-						", ",
-						a("code", { children: "skep.backup.to" }),
-						" and ",
-						a("code", { children: "skep.backup.secret" }),
-						"."
-					]
-				})
-			]
-		})
-	] });
 }
-// src/cluster/answers.tsx
-var MAX_FINDINGS = 2;
-var useFailures = () => usePolled("/skep/v1/swarm/failures");
-function Answers() {
-	return a($, { children: [
-		a(Reachable, {}),
-		a(Safe, {}),
-		a(Needed, {})
-	] });
+function states(s) {
+	return [
+		WORDS$3[s.kind],
+		bad(s.kind) ? "bad" : "ok",
+		s.update ? "updating" : ""
+	];
 }
-function Card({ question, error, answer }) {
-	let content = a("p", {
-		class: "faint",
-		children: "Checking…"
-	});
-	if (error) content = a("p", {
-		title: error,
+function Replicas({ summary }) {
+	return a("span", {
+		class: summary.running < summary.target ? "strong" : void 0,
 		children: [
-			a(Mark, {
-				kind: "lost",
-				label: ""
-			}),
-			" Unknown: ",
-			error
+			summary.running,
+			"/",
+			summary.target
 		]
 	});
-	else if (answer) content = a($, { children: [a("p", { children: [
-		a(Mark, {
-			kind: answer.kind,
-			label: ""
-		}),
+}
+function Cpu({ id }) {
+	const usage = store.usage(id);
+	return usage ? a($, { children: [
+		a(Spark, { values: store.history.get(id) ?? [] }),
 		" ",
-		a("a", {
-			href: answer.link,
-			children: a("b", { children: answer.text })
+		a("span", {
+			class: "figure",
+			children: percent(usage[0])
 		})
-	] }), answer.findings?.slice(0, MAX_FINDINGS).map((f, i) => a("p", {
-		class: "soft finding",
-		title: f.text,
+	] }) : a("span", {
+		class: "faint",
+		children: "–"
+	});
+}
+function Memory({ id }) {
+	const usage = store.usage(id);
+	return usage ? a($, { children: bytes(usage[1]) }) : a("span", {
+		class: "faint",
+		children: "–"
+	});
+}
+function Condition({ service }) {
+	const s = store.summary(service.ID);
+	const reason = trouble(s);
+	if (s.update) return a(News, { service });
+	return reason ? a("span", {
+		class: s.kind,
+		title: reason,
+		children: reason
+	}) : a(ListedTraits, { id: service.ID });
+}
+function News({ service }) {
+	const s = store.summary(service.ID);
+	if (!s.update) return null;
+	const word = s.update.paused ? "update paused" : s.update.back ? "rolling back" : "updating";
+	return a("span", {
+		class: "news",
+		children: [a("progress", {
+			value: s.update.done,
+			max: s.target || 1,
+			"aria-label": word
+		}), a("span", {
+			class: s.update.paused ? "failed" : "starting",
+			children: [
+				word,
+				", ",
+				s.update.done,
+				" of ",
+				s.target
+			]
+		})]
+	});
+}
+function Small({ service }) {
+	const s = store.summary(service.ID);
+	return a($, { children: [a("span", {
+		class: "line1",
 		children: [
-			a("a", {
-				href: f.link,
-				children: f.name
-			}),
-			": ",
-			f.text
+			a(Mark, { kind: s.kind }),
+			a("b", { children: service.Name }),
+			a(Replicas, { summary: s })
 		]
-	}, i))] });
-	return a("section", {
-		"aria-label": question,
-		children: [a("h2", { children: question }), content]
-	});
-}
-function Reachable() {
-	const { value: hosts, error, entry } = useHosts();
-	const version = useStore("Services", "Tasks");
-	const down = useThrottled(() => [...store.Services.values()].filter((s) => {
-		const summary = store.summary(s.ID);
-		return !s.Mode?.endsWith("job") && summary.running === 0 && summary.target > 0;
-	}), version, []);
-	const blocked = (hosts ?? []).filter((h) => h.obstacle).sort((a, b) => SEVERITY.indexOf(a.kind) - SEVERITY.indexOf(b.kind));
-	const findings = [...blocked.map((h) => ({
-		name: h.address,
-		link: hostHref(h),
-		text: h.obstacle
-	})), ...down.map((s) => ({
-		name: s.Name,
-		link: href("services", s.Name),
-		text: "no task runs"
-	}))];
-	const parts = [blocked.length > 0 && count(blocked.length, "host name"), down.length > 0 && count(down.length, "service")].filter(Boolean);
-	let good = "Yes: all services that should run have a task";
-	if (hosts?.length) good = entry ? `Yes: all services, and ${count(hosts.length, "host name")}` : "All services run; only admins see certificates";
-	const answer = {
-		kind: parts.length > 0 ? "failed" : "running",
-		text: parts.length > 0 ? `No: ${parts.join(" and ")} ${findings.length === 1 ? "is" : "are"} unreachable` : good,
-		link: href(blocked.length > 0 ? "hosts" : "services"),
-		findings
-	};
-	return a(Card, {
-		question: "Is everything reachable?",
-		error,
-		answer: hosts && answer
-	});
-}
-function Safe() {
-	const { value, error } = useVolumes();
-	const used = (value ?? []).filter((v) => v.Services.length > 0);
-	const unsafe = used.filter((v) => bad(v.kind)).sort((a, b) => SEVERITY.indexOf(a.kind) - SEVERITY.indexOf(b.kind));
-	const all = count(used.length, "volume");
-	const good = used.length > 0 ? `Yes: ${all} with a current backup` : "No volume of the swarm is in use";
-	const answer = {
-		kind: unsafe[0]?.kind ?? (used.length > 0 ? "running" : "off"),
-		text: unsafe.length > 0 ? `No: ${unsafe.length} of ${all} ${unsafe.length === 1 ? "needs" : "need"} attention` : good,
-		link: href("volumes"),
-		findings: unsafe.map((v) => ({
-			name: v.Name,
-			link: href("volumes", v.Name),
-			text: v.text
-		}))
-	};
-	return a(Card, {
-		question: "Is the data safe?",
-		error,
-		answer: value && answer
-	});
-}
-function Needed() {
-	const { value, error } = useFailures();
-	const needed = (value?.Nodes ?? []).filter((n) => n.Problems.length > 0);
-	const names = needed.length > 3 ? count(needed.length, "host") : needed.map((n) => n.Hostname).join(", ");
-	const answer = {
-		kind: needed.length > 0 ? "waiting" : "running",
-		text: (names || "Any single host may fail") + (value?.Unchecked ? ` (${value.Unchecked} not checked)` : ""),
-		link: href("failures"),
-		findings: needed.map((n) => ({
-			name: n.Hostname,
-			link: href("nodes", n.Hostname),
-			text: n.Problems[0]?.Text ?? ""
-		}))
-	};
-	return a(Card, {
-		question: "Which host may not fail?",
-		error,
-		answer: value && answer
-	});
-}
-// src/charts/events.ts
-var imageName = (image) => image.replace(/@.*/, "").replace(/.*\//, "");
-function ofService(action, a) {
-	if (action !== "update") return [
-		"running",
-		`${action}d`,
-		`${action}d`
-	];
-	const parts = [];
-	if (a["image.new"]) parts.push(imageName(a["image.new"]));
-	if (a["replicas.new"]) parts.push(`${a["replicas.old"]} → ${a["replicas.new"]} tasks${a["cause"] ? `: ${a["cause"]}` : ""}`);
-	const known = UPDATES[a["updatestate.new"] ?? ""];
-	if (known && parts.length === 0 && !a["client"]) return [
-		known[0],
-		known[1],
-		""
-	];
-	return [
-		"running",
-		parts.join(", ") || "settings changed",
-		a["image.new"] ? imageName(a["image.new"]) : a["replicas.new"] ? `${a["replicas.new"]} tasks` : "updated"
-	];
-}
-function ofNode(action, a) {
-	if (action !== "update") return [
-		"off",
-		`${action}d`,
-		""
-	];
-	const state = a["state.new"];
-	if (state) return [
-		state === "ready" ? "running" : "lost",
-		`is ${state}`,
-		state
-	];
-	if (a["disk.new"]) return a["disk.new"] === "full" ? [
-		"failed",
-		"its disk is full",
-		"disk full"
-	] : [
-		"running",
-		"its disk has space again",
-		""
-	];
-	const next = a["availability.new"] ?? a["role.new"] ?? "changed";
-	return [
-		"running",
-		`is now ${next}`,
-		next
-	];
-}
-function happening(event) {
-	const a = event.Actor?.Attributes ?? {};
-	const where = a["node"] ? ` on ${a["node"]}` : "";
-	const [kind, text, mark] = event.Type === "task" ? [
-		"failed",
-		`${a["name"]} failed${where}: ${shortError(a["error"] ?? "")}`,
-		""
-	] : event.Action === "backup_fail" ? [
-		"failed",
-		`the backup of ${a["name"]} failed: ${shortError(a["error"] ?? "")}`,
-		""
-	] : event.Action === "backup_overdue" ? [
-		"failed",
-		`the last backup of ${a["name"]} is too old`,
-		""
-	] : event.Type === "node" ? ofNode(event.Action, a) : ofService(event.Action, a);
-	return {
-		time: (event.timeNano ?? 0) / 1e9,
-		kind,
-		text,
-		client: a["client"] ?? "",
-		mark
-	};
-}
-function concerns(event, type, id, name) {
-	return event.Type === "task" || event.Action.startsWith("backup_") ? event.Actor?.Attributes?.[type] === name : event.Type === type && event.Actor?.ID === id;
+	}), a("span", {
+		class: "line2",
+		children: s.update ? a(News, { service }) : bad(s.kind) ? a("span", {
+			class: s.kind,
+			children: trouble(s)
+		}) : a(ListedTraits, {
+			id: service.ID,
+			fallback: service.Image
+		})
+	})] });
 }
 // src/charts/timeline.tsx
 var PERIOD = 86400;
@@ -2414,7 +2454,7 @@ function rgb(r, g, b) {
 	if (Math.max(r, g, b) < 60) return 90;
 	return 90 + (r > half ? 1 : 0) + (g > half ? 2 : 0) + (b > half ? 4 : 0);
 }
-function apply(state, codes) {
+function apply$1(state, codes) {
 	let next = { ...state };
 	for (let i = 0; i < codes.length; i += 1) {
 		const code = codes[i] ?? 0;
@@ -2459,7 +2499,7 @@ function pieces(line) {
 			style: style(state)
 		});
 		from = match.index + match[0].length;
-		if (match[2] === "m") state = apply(state, (match[1] || "0").split(/[;:]/).map(Number));
+		if (match[2] === "m") state = apply$1(state, (match[1] || "0").split(/[;:]/).map(Number));
 		if (out.length >= MAX_PIECES) break;
 	}
 	if (from < line.length) out.push({
@@ -2742,13 +2782,13 @@ function Line$1({ line, pattern, open, cursor, click }) {
 		...cursor && {
 			tabIndex: -1,
 			role: "article",
-			"aria-label": `${plain(text)}, ${nameOf(line)}, ${clock$1(line.Time)}${open ? ", opened" : ""}`
+			"aria-label": `${plain(text)}, ${nameOf$1(line)}, ${clock$1(line.Time)}${open ? ", opened" : ""}`
 		},
 		children: [
 			a("time", { children: clock$1(line.Time) }),
 			a("span", {
 				class: `d-task d-c${color(line)}`,
-				children: nameOf(line)
+				children: nameOf$1(line)
 			}),
 			a("span", {
 				class: "d-text",
@@ -2761,7 +2801,7 @@ function Line$1({ line, pattern, open, cursor, click }) {
 	});
 }
 // src/logs/view.tsx
-function nameOf(line) {
+function nameOf$1(line) {
 	if (!line.Task) return "";
 	const task = store.Tasks.get(line.Task);
 	const service = store.Services.get(line.Service);
@@ -2853,7 +2893,7 @@ function matching(model) {
 	return out;
 }
 function asText(lines) {
-	return lines.map((l) => `${l.Time}Z ${nameOf(l)} ${plain(l.Line)}\n`).join("");
+	return lines.map((l) => `${l.Time}Z ${nameOf$1(l)} ${plain(l.Line)}\n`).join("");
 }
 function save(text) {
 	const link = document.createElement("a");
@@ -3131,7 +3171,7 @@ function runNow(row) {
 		command: skep("service", "update", "--force", row.Name),
 		children: a("p", { children: "The job starts with its present settings. A run that is still active is replaced." }),
 		run: async () => {
-			await change(row.ID, restarted);
+			await change$1(row.ID, restarted);
 			refresh();
 			toast(`${row.Name} is started.`);
 		}
@@ -3145,7 +3185,7 @@ function pauseSchedule(row, pause) {
 		command: skep("service", "update", pause ? "--pause" : "--pause=false", row.Name),
 		children: a("p", { children: pause ? "No run starts automatically, and none counts as missed." : "Runs start automatically again." }),
 		run: async () => {
-			await change(row.ID, (spec) => withLabel(spec, PAUSE, pause ? "true" : ""));
+			await change$1(row.ID, (spec) => withLabel(spec, PAUSE, pause ? "true" : ""));
 			refresh();
 			toast(`The schedule of ${row.Name} is ${pause ? "paused" : "resumed"}.`);
 		}
@@ -3263,9 +3303,6 @@ function Scaling({ service }) {
 	});
 }
 // src/service/spec.tsx
-function networkName(id) {
-	return store.Networks.get(id)?.Name ?? id;
-}
 function Spec({ service }) {
 	useStore("Services");
 	const [found, setFound] = s();
@@ -3279,7 +3316,6 @@ function Spec({ service }) {
 		return () => abort.abort();
 	}, [service.ID, service.Version]);
 	const now = A(() => facts(found?.Spec ?? {}, networkName), [found]);
-	const before = A(() => found?.PreviousSpec && facts(found.PreviousSpec, networkName), [found]);
 	if (error) return a("div", {
 		class: "d-page",
 		children: a("p", {
@@ -3295,13 +3331,13 @@ function Spec({ service }) {
 	return a("div", {
 		class: "d-page",
 		children: [
-			before && a("section", {
+			found.PreviousSpec && a("section", {
 				class: "d-card",
 				children: [a("h2", { children: ["Last change ", a("span", {
 					class: "faint d-plain",
 					children: a(Ago, { time: found.UpdatedAt })
 				})] }), a(Changes, {
-					list: changes(before, now),
+					list: differences(found.PreviousSpec, found.Spec, NAMES$1),
 					none: "The last update changed no setting: it only replaced the tasks."
 				})]
 			}),
@@ -3393,7 +3429,7 @@ function OpenTask({ id, service }) {
 function Head({ task, service }) {
 	const node = store.Nodes.get(task.Node ?? "");
 	return a("h2", { children: [
-		a(Mark, { kind: kindOf(task, node) }),
+		a(Mark, { kind: kindOf$1(task, node) }),
 		" ",
 		taskName(task, service, node),
 		a("span", {
@@ -3414,7 +3450,7 @@ function Head({ task, service }) {
 }
 // src/service/tasks.tsx
 var node = (task) => store.Nodes.get(task.Node ?? "");
-var kind$1 = (task) => kindOf(task, node(task));
+var kind$1 = (task) => kindOf$1(task, node(task));
 var word$1 = (task) => kind$1(task) === "lost" ? "lost" : !ended(task) && !wanted(task) ? "stopping" : task.State;
 function columns$1(service, old, failures, shell) {
 	const usage = (t) => store.taskLoad.get(t.ID);
@@ -3422,7 +3458,7 @@ function columns$1(service, old, failures, shell) {
 		{
 			id: "slot",
 			title: "Task",
-			width: "minmax(9rem, 1fr)",
+			width: "minmax(9rem, 2.5fr)",
 			cell: (t) => a($, { children: [
 				a(Mark, { kind: kind$1(t) }),
 				" ",
@@ -3846,7 +3882,7 @@ function Cause({ error }) {
 	}), times] }), error.Error] });
 }
 // src/service/screen.tsx
-var KEYS = [
+var KEYS$1 = [
 	[
 		"t",
 		"",
@@ -3897,7 +3933,7 @@ function ServiceScreen({ name }) {
 function Details$1({ service }) {
 	const change = mayChange();
 	const full = useService(service.ID);
-	useKeys("This service", [...KEYS.map(([key, tab, label]) => ({
+	useKeys("This service", [...KEYS$1.map(([key, tab, label]) => ({
 		key,
 		label,
 		run: () => setParams({
@@ -4299,7 +4335,7 @@ var Configs = () => a(All$1, { table: "Configs" });
 // src/screens/events.tsx
 var MAX = 5e3;
 var PAST = 3600;
-var RETRY = 2e3;
+var RETRY$1 = 2e3;
 var counter = 0;
 function read(raw) {
 	const a = raw.Actor?.Attributes ?? {};
@@ -4335,7 +4371,7 @@ var clock = new Intl.DateTimeFormat(void 0, {
 	second: "2-digit",
 	hourCycle: "h23"
 });
-var COLUMNS$2 = [
+var COLUMNS$4 = [
 	{
 		id: "time",
 		title: "Time",
@@ -4458,7 +4494,7 @@ function useEvents(paused) {
 					error: error instanceof Error ? error.message : String(error)
 				}));
 			}
-			timer = window.setTimeout(follow, RETRY);
+			timer = window.setTimeout(follow, RETRY$1);
 		};
 		follow();
 		return () => {
@@ -4496,7 +4532,7 @@ function Events() {
 			name: "events",
 			rows: events,
 			version,
-			columns: COLUMNS$2,
+			columns: COLUMNS$4,
 			sort: "-time",
 			href: (e) => e.link,
 			label: (e) => `${e.type} ${e.name} ${e.action}`,
@@ -4607,7 +4643,7 @@ var NETWORKS = [
 	{
 		id: "subnet",
 		title: "Subnet",
-		width: "minmax(8rem, 1fr)",
+		width: "minmax(8rem, 3fr)",
 		cell: (n) => (n.Subnets ?? []).join(", "),
 		sort: (n) => n.Subnets?.[0] ?? ""
 	},
@@ -4759,7 +4795,7 @@ function All({ version }) {
 			class: "line1",
 			children: [a("b", { children: n.Name }), a("span", {
 				class: "soft",
-				children: [endpoints(n), " tasks"]
+				children: count(endpoints(n), "task")
 			})]
 		}), a("span", {
 			class: "line2",
@@ -4811,13 +4847,329 @@ function Published({ ports, version }) {
 		] })
 	});
 }
+// src/parts/meter.tsx
+var HIGH = .9;
+function Meter({ share, text, mark }) {
+	return a("span", {
+		class: "meter",
+		children: [a("span", {
+			class: "bar",
+			"aria-hidden": "true",
+			children: [a("i", {
+				class: share > HIGH ? "high" : void 0,
+				style: { width: `${Math.min(100, share * 100)}%` }
+			}), mark !== void 0 && mark > 0 && a("em", { style: { left: `${Math.min(100, mark * 100)}%` } })]
+		}), a("span", { children: text })]
+	});
+}
+// src/screens/node-notice.tsx
+function NodeNotice({ node }) {
+	const { value } = usePolled(`/nodes/${node.ID}`, {
+		read: get,
+		pause: 2e3,
+		isSmall: true
+	});
+	const reach = reachProblem(store, node);
+	const message = value?.Status?.State === "ready" && value.Status.Message;
+	if (node.State !== "ready" || !reach && !message) return null;
+	return a("section", {
+		class: "notice bad d-protection",
+		"aria-label": "Problem",
+		children: [a("p", { children: [reach && a("b", { children: [
+			node.Name,
+			" ",
+			reach,
+			". "
+		] }), message && message.charAt(0).toUpperCase() + message.slice(1)] }), reach && isAdmin() && a("button", {
+			type: "button",
+			onClick: () => openDialog("Network doctor", (close) => a(Doctor, { close })),
+			children: "Check the network…"
+		})]
+	});
+}
+function Doctor({ close }) {
+	const [findings, setFindings] = s();
+	const [error, setError] = s("");
+	y(() => {
+		const abort = new AbortController();
+		get("/skep/v1/network/doctor", abort.signal).then(({ Findings }) => setFindings(["fault", "note"].flatMap((level) => Findings.filter((f) => f.Level === level))), (cause) => setError(String(cause.message ?? cause)));
+		return () => abort.abort();
+	}, []);
+	return a($, { children: [
+		a("h2", { children: [
+			"The network as ",
+			nodeName(store.swarm?.NodeID ?? ""),
+			" sees it"
+		] }),
+		error ? a("p", {
+			class: "error",
+			role: "alert",
+			children: error
+		}) : !findings ? a("p", {
+			class: "faint",
+			children: "Probing the other nodes…"
+		}) : findings.length === 0 && a("p", { children: "This node finds no fault." }),
+		findings?.map((f, i) => a("div", {
+			class: "d-fields",
+			children: [a("p", { children: [
+				a(Mark, {
+					kind: f.Level === "fault" ? "failed" : "waiting",
+					label: f.Level
+				}),
+				" ",
+				f.Text
+			] }), f.Commands.map((command) => a(Copy, { text: command }, command))]
+		}, i)),
+		a("p", { children: "This command checks from all nodes, and reads the firewall of each:" }),
+		a(Copy, { text: skep("network", "doctor") }),
+		a("div", {
+			class: "buttons",
+			children: a("button", {
+				type: "button",
+				ref: first,
+				onClick: close,
+				children: "Close"
+			})
+		})
+	] });
+}
+// src/screens/nodes.tsx
+function nodeKind(node) {
+	if (node.State !== "ready") return node.State === "unknown" ? "waiting" : "failed";
+	if (reachProblem(store, node)) return node.CutOff ? "failed" : "waiting";
+	return node.Availability === "active" ? "running" : "off";
+}
+function nodeWord(node) {
+	if (node.State !== "ready") return node.State ?? "unknown";
+	if (reachProblem(store, node)) return node.CutOff ? "cut off" : reachProblem(store, node);
+	return node.Availability === "drain" ? "drained" : node.Availability === "pause" ? "paused" : "ready";
+}
+function taskCount(node) {
+	let sum = 0;
+	for (const task of store.tasksOn(node.ID).values()) if (!ended(task) && wanted(task)) sum += 1;
+	return sum;
+}
+var role = (n) => n.Leader ? "leader" : n.Role ?? "worker";
+var cpuShare = (n) => (store.nodeLoad.get(n.ID)?.[0] ?? 0) / (n.Cpus || 1);
+var memoryShare = (n) => (store.nodeLoad.get(n.ID)?.[1] ?? 0) / (n.Memory || 1);
+var COLUMNS$3 = [
+	{
+		id: "state",
+		title: "",
+		width: "16px",
+		cell: (n) => a(Mark, {
+			kind: nodeKind(n),
+			label: nodeWord(n)
+		}),
+		sort: (n) => [
+			"failed",
+			"waiting",
+			"off",
+			"running"
+		].indexOf(nodeKind(n))
+	},
+	{
+		id: "name",
+		title: "Name",
+		width: "minmax(8rem, 2fr)",
+		cell: (n) => a("b", { children: n.Name }),
+		sort: (n) => n.Name
+	},
+	{
+		id: "status",
+		title: "State",
+		width: "minmax(7rem, 2.5fr)",
+		cell: (n) => a(State, { node: n }),
+		sort: nodeWord
+	},
+	{
+		id: "role",
+		title: "Role",
+		width: "5.5rem",
+		cell: (n) => a("span", {
+			class: n.Role === "manager" ? void 0 : "soft",
+			children: role(n)
+		}),
+		sort: (n) => [
+			"leader",
+			"manager",
+			"observer",
+			"worker"
+		].indexOf(role(n))
+	},
+	{
+		id: "tasks",
+		title: "Tasks",
+		width: "4rem",
+		right: true,
+		first: -1,
+		cell: (n) => taskCount(n),
+		sort: taskCount
+	},
+	{
+		id: "cpu",
+		title: "CPU",
+		width: "9rem",
+		drop: 1,
+		first: -1,
+		cell: (n) => store.nodeLoad.has(n.ID) && a(Meter, {
+			share: cpuShare(n),
+			text: percent(cpuShare(n))
+		}),
+		sort: cpuShare
+	},
+	{
+		id: "memory",
+		title: "Memory",
+		width: "12rem",
+		first: -1,
+		drop: 3,
+		cell: (n) => store.nodeLoad.has(n.ID) && a(Meter, {
+			share: memoryShare(n),
+			text: `${bytes(store.nodeLoad.get(n.ID)?.[1] ?? 0)} of ${bytes(n.Memory ?? 0)}`
+		}),
+		sort: memoryShare
+	},
+	{
+		id: "address",
+		title: "Address",
+		width: "minmax(7rem, 1fr)",
+		drop: 5,
+		cell: (n) => a("span", {
+			class: "soft",
+			children: n.Address
+		}),
+		sort: (n) => n.Address ?? ""
+	},
+	{
+		id: "version",
+		title: "Version",
+		width: "5rem",
+		drop: 4,
+		cell: (n) => a("span", {
+			class: "soft",
+			children: n.Version
+		}),
+		sort: (n) => n.Version ?? ""
+	}
+];
+function State({ node }) {
+	const kind = nodeKind(node);
+	if (kind === "running") return a("span", {
+		class: "soft",
+		children: "ready"
+	});
+	return a("span", {
+		class: kind === "off" ? void 0 : kind,
+		children: [nodeWord(node), node.State !== "ready" && a($, { children: [" for ", a(Ago, {
+			time: node.Since,
+			ago: false
+		})] })]
+	});
+}
+var ACTIONS$1 = [
+	{
+		key: "d",
+		label: "drain",
+		run: (n) => setAvailability(n, "drain"),
+		when: (n) => n.Availability !== "drain"
+	},
+	{
+		key: "p",
+		label: "pause",
+		run: (n) => setAvailability(n, "pause"),
+		when: (n) => n.Availability !== "pause"
+	},
+	{
+		key: "a",
+		label: "activate",
+		run: (n) => setAvailability(n, "active"),
+		when: (n) => n.Availability !== "active"
+	},
+	{
+		key: "Delete",
+		label: "remove",
+		run: removeNode,
+		when: (n) => n.State !== "ready"
+	}
+];
+function addHost() {
+	openDialog("Add a host", (close) => a($, { children: [
+		a("h2", { children: "Add a host" }),
+		a("p", { children: "Install Skep on it over SSH and let it join:" }),
+		a(Copy, { text: "skep host add root@10.0.0.2" }),
+		a("p", { children: "Or print the command to run on a host that already has an engine:" }),
+		a(Copy, { text: "docker swarm join-token worker" }),
+		a("div", {
+			class: "buttons",
+			children: a("button", {
+				type: "button",
+				ref: first,
+				onClick: close,
+				children: "Close"
+			})
+		})
+	] }));
+}
+function Nodes() {
+	const version = useStore("Nodes", "Tasks", "Load");
+	return a(List, {
+		name: "nodes",
+		rows: store.Nodes,
+		version,
+		columns: COLUMNS$3,
+		sort: "role",
+		urgent: (n) => bad(nodeKind(n)),
+		href: (n) => href("nodes", n.Name),
+		label: (n) => n.Name,
+		actions: mayChange() ? ACTIONS$1 : [],
+		tools: mayChange() && a("button", {
+			type: "button",
+			onClick: addHost,
+			children: "Add a host…"
+		}),
+		fields: (n) => ({
+			name: n.Name,
+			role: role(n),
+			state: [nodeWord(n), n.State ?? ""],
+			address: n.Address ?? "",
+			version: n.Version ?? "",
+			label: Object.entries(n.Labels ?? {}).map(([k, v]) => `${k}=${v}`)
+		}),
+		hint: "Filter: name, label:zone=a",
+		small: (n) => a($, { children: [a("span", {
+			class: "line1",
+			children: [
+				a(Mark, {
+					kind: nodeKind(n),
+					label: ""
+				}),
+				a("b", { children: n.Name }),
+				a("span", {
+					class: "soft",
+					children: role(n)
+				})
+			]
+		}), a("span", {
+			class: "line2",
+			children: [
+				a(State, { node: n }),
+				" · ",
+				count(taskCount(n), "task"),
+				store.nodeLoad.has(n.ID) && ` · ${percent(cpuShare(n))} CPU · ${percent(memoryShare(n))} memory`
+			]
+		})] }),
+		empty: a("h1", { children: "No nodes" })
+	});
+}
 // src/screens/node.tsx
 var serviceOf = (t) => store.Services.get(t.Service ?? "");
 var nodeOf = (t) => store.Nodes.get(t.Node ?? "");
 var name = (t) => taskName(t, serviceOf(t), nodeOf(t));
-var kind = (t) => wanted(t) || ended(t) ? kindOf(t, nodeOf(t)) : "off";
+var kind = (t) => wanted(t) || ended(t) || nodeOf(t)?.State === "down" ? kindOf$1(t, nodeOf(t)) : "off";
+var since = (t) => kind(t) === "lost" && !ended(t) ? nodeOf(t)?.Since : t.Since;
 var word = (t) => !wanted(t) && !ended(t) && nodeOf(t)?.State === "ready" ? "stopping" : WORDS$3[kind(t)];
-var COLUMNS$1 = [
+var COLUMNS$2 = [
 	{
 		id: "state",
 		title: "",
@@ -4847,7 +5199,7 @@ var COLUMNS$1 = [
 				a("span", {
 					class: "faint",
 					children: a(Ago, {
-						time: t.Since,
+						time: since(t),
 						ago: false
 					})
 				}),
@@ -4933,6 +5285,7 @@ function NodeScreen({ path: [key = ""] }) {
 			children: mayChange() && a(Buttons, { node })
 		}),
 		a(Overview, { node }),
+		a(NodeNotice, { node }),
 		a(Tabs, {
 			name: `About ${node.Name}`,
 			tabs: [{
@@ -4957,7 +5310,7 @@ function Tasks({ rows, version, tools }) {
 		name: "tasks",
 		rows,
 		version,
-		columns: COLUMNS$1,
+		columns: COLUMNS$2,
 		sort: "name",
 		urgent: (t) => bad(kind(t)),
 		hint: "Filter: name, state:failed, stack:shop",
@@ -4986,7 +5339,7 @@ function Tasks({ rows, version, tools }) {
 				word(t),
 				" ",
 				a(Ago, {
-					time: t.Since,
+					time: since(t),
 					ago: false
 				}),
 				" ",
@@ -5051,7 +5404,7 @@ function Buttons({ node }) {
 		drain: "Drain"
 	};
 	return a("span", {
-		class: "buttons",
+		class: "buttons d-below",
 		children: [others.map((a$1) => a("button", {
 			type: "button",
 			onClick: () => setAvailability(node, a$1),
@@ -5101,6 +5454,540 @@ function Overview({ node }) {
 		}, k))]
 	] });
 }
+// src/screens/this-host.tsx
+var GATHER = 300;
+var RETRY = 5e3;
+function useList(path, type, keyOf, pick) {
+	const [state, setState] = s({
+		version: 0,
+		error: ""
+	});
+	const load = F(async () => {
+		try {
+			const rows = new Map(pick(await get(path)).map((row) => [keyOf(row), row]));
+			setState((old) => ({
+				rows,
+				version: old.version + 1,
+				error: ""
+			}));
+		} catch (error) {
+			setState((old) => ({
+				...old,
+				error: error instanceof Error ? error.message : String(error)
+			}));
+		}
+	}, [path]);
+	y(() => {
+		const abort = new AbortController();
+		let timer = 0;
+		const soon = (pause) => {
+			clearTimeout(timer);
+			timer = window.setTimeout(load, pause);
+		};
+		const follow = async () => {
+			load();
+			const filters = encodeURIComponent(JSON.stringify({ type: [type] }));
+			await stream(`/events?filters=${filters}`, () => soon(GATHER), abort.signal).catch(() => {});
+			if (!abort.signal.aborted) timer = window.setTimeout(follow, RETRY);
+		};
+		follow();
+		return () => {
+			abort.abort();
+			clearTimeout(timer);
+		};
+	}, [load]);
+	return state;
+}
+var nameOf = (c) => (c.Names[0] ?? short(c.Id)).replace(/^\//, "");
+var portsOf = (c) => [...new Set((c.Ports ?? []).map((p) => `${p.PublicPort ? `${p.PublicPort}:` : ""}${p.PrivatePort}/${p.Type}`))].join(", ");
+function kindOf(c) {
+	if (c.State === "running") return /unhealthy/.test(c.Status) ? "failed" : "running";
+	if (c.State === "restarting") return "starting";
+	return c.State === "dead" || c.State === "exited" && !/\((0|137|143)\)/.test(c.Status) ? "failed" : "off";
+}
+var imageOf = (c) => c.Image.startsWith("sha256:") ? short(c.Image) : c.Image.replace(/@sha256:.*/, "");
+var CONTAINERS = [
+	{
+		id: "state",
+		title: "",
+		width: "16px",
+		cell: (c) => a(Mark, {
+			kind: kindOf(c),
+			label: c.State
+		}),
+		sort: (c) => c.State
+	},
+	{
+		id: "name",
+		title: "Name",
+		width: "minmax(9rem, 2fr)",
+		cell: (c) => a(Name, { container: c }),
+		sort: nameOf
+	},
+	{
+		id: "image",
+		title: "Image",
+		width: "minmax(8rem, 2fr)",
+		cell: (c) => a("span", {
+			class: "soft",
+			children: imageOf(c)
+		}),
+		sort: (c) => c.Image
+	},
+	{
+		id: "status",
+		title: "State",
+		width: "minmax(9rem, 2fr)",
+		cell: (c) => c.Status,
+		sort: (c) => c.Status
+	},
+	{
+		id: "ports",
+		title: "Ports",
+		width: "minmax(6rem, 1fr)",
+		drop: 3,
+		cell: portsOf,
+		sort: portsOf
+	},
+	{
+		id: "id",
+		title: "ID",
+		width: "7.5rem",
+		drop: 5,
+		cell: (c) => a("code", {
+			class: "faint",
+			children: short(c.Id)
+		})
+	}
+];
+function Name({ container }) {
+	const [, name = "", task = ""] = /^(.*?)(\.[a-z0-9]{25})?$/.exec(nameOf(container)) ?? [];
+	return a("span", {
+		title: nameOf(container),
+		children: [a("b", { children: name }), a("span", {
+			class: "faint",
+			children: task
+		})]
+	});
+}
+var IMAGES = [
+	{
+		id: "name",
+		title: "Name",
+		width: "minmax(10rem, 3fr)",
+		cell: (i) => i.RepoTags?.length ? a("b", { children: i.RepoTags.join(", ") }) : a("span", {
+			class: "faint",
+			children: "without a name"
+		}),
+		sort: (i) => i.RepoTags?.[0] ?? "~"
+	},
+	{
+		id: "size",
+		title: "Size",
+		width: "6rem",
+		right: true,
+		first: -1,
+		cell: (i) => bytes(i.Size),
+		sort: (i) => i.Size
+	},
+	{
+		id: "created",
+		title: "Built",
+		width: "8rem",
+		first: -1,
+		cell: (i) => a(Ago, { time: i.Created }),
+		sort: (i) => i.Created
+	},
+	{
+		id: "id",
+		title: "ID",
+		width: "7.5rem",
+		drop: 2,
+		cell: (i) => a("code", {
+			class: "faint",
+			children: short(i.Id)
+		})
+	}
+];
+var VOLUMES = [
+	{
+		id: "name",
+		title: "Name",
+		width: "minmax(10rem, 2fr)",
+		cell: (v) => a("b", { children: v.Name }),
+		sort: (v) => v.Name
+	},
+	{
+		id: "driver",
+		title: "Driver",
+		width: "6rem",
+		cell: (v) => a("span", {
+			class: "soft",
+			children: v.Driver
+		}),
+		sort: (v) => v.Driver
+	},
+	{
+		id: "created",
+		title: "Created",
+		width: "8rem",
+		first: -1,
+		cell: (v) => a(Ago, { time: v.CreatedAt }),
+		sort: (v) => seconds(v.CreatedAt)
+	},
+	{
+		id: "path",
+		title: "Directory",
+		width: "minmax(10rem, 3fr)",
+		drop: 3,
+		cell: (v) => a("span", {
+			class: "soft",
+			children: v.Mountpoint
+		}),
+		sort: (v) => v.Mountpoint
+	}
+];
+async function act(container, action) {
+	try {
+		await call("POST", `/containers/${container.Id}/${action}`);
+		toast(`${nameOf(container)}: ${action}ed`);
+	} catch (error) {
+		toast(error instanceof Error ? error.message : String(error), { bad: true });
+	}
+}
+function stop(c) {
+	confirmAction({
+		title: `Stop ${nameOf(c)}?`,
+		label: "Stop",
+		command: `docker stop ${nameOf(c)}`,
+		run: () => call("POST", `/containers/${c.Id}/stop`)
+	});
+}
+function remove$1(noun, command, name, path) {
+	confirmAction({
+		title: `Remove the ${noun} ${name}?`,
+		label: "Remove",
+		danger: true,
+		command: `docker ${command} ${name}`,
+		typed: noun === "volume" ? name : void 0,
+		run: () => call("DELETE", path)
+	});
+}
+var ofTask = (c) => !!c.Labels?.["com.docker.swarm.task.id"];
+var CONTAINER_ACTIONS = [
+	{
+		key: "s",
+		label: "start",
+		run: (c) => void act(c, "start"),
+		when: (c) => c.State !== "running" && !ofTask(c)
+	},
+	{
+		key: "r",
+		label: "restart",
+		run: (c) => void act(c, "restart"),
+		when: (c) => c.State === "running" && !ofTask(c)
+	},
+	{
+		key: "t",
+		label: "stop",
+		run: stop,
+		when: (c) => c.State === "running" && !ofTask(c)
+	},
+	{
+		key: "Delete",
+		label: "remove",
+		run: (c) => remove$1("container", "rm", nameOf(c), `/containers/${c.Id}`),
+		when: (c) => !ofTask(c)
+	}
+];
+var IMAGE_ACTIONS = [{
+	key: "Delete",
+	label: "remove",
+	run: (i) => remove$1("image", "rmi", i.RepoTags?.[0] ?? short(i.Id), `/images/${encodeURIComponent(i.RepoTags?.[0] ?? i.Id)}`)
+}];
+var VOLUME_ACTIONS = [{
+	key: "Delete",
+	label: "remove",
+	run: (v) => remove$1("volume", "volume rm", v.Name, `/volumes/${encodeURIComponent(v.Name)}`)
+}];
+var NO_CONTAINERS = new Map();
+function ThisHost() {
+	const containers = useList("/containers/json?all=1", "container", (c) => c.Id, (body) => body);
+	const images = useList("/images/json", "image", (i) => i.Id, (body) => body);
+	const volumes = useList("/volumes", "volume", (v) => v.Name, (body) => body.Volumes ?? []);
+	const change = isAdmin();
+	const error = containers.error || images.error || volumes.error;
+	const busy = (list, content) => list.rows ? content() : a("div", {
+		class: "empty",
+		"aria-busy": !error
+	});
+	return a($, { children: [error && a("p", {
+		class: "notice bad",
+		role: "alert",
+		children: error
+	}), a(Tabs, {
+		name: "Objects of this host",
+		tabs: [
+			{
+				id: "containers",
+				title: "Containers",
+				count: containers.rows?.size,
+				content: () => busy(containers, () => a(List, {
+					name: "containers",
+					rows: containers.rows ?? NO_CONTAINERS,
+					version: containers.version,
+					columns: CONTAINERS,
+					sort: "name",
+					urgent: (c) => kindOf(c) === "failed",
+					actions: change ? CONTAINER_ACTIONS : [],
+					fields: (c) => ({
+						name: nameOf(c),
+						image: c.Image,
+						state: c.State,
+						port: portsOf(c)
+					}),
+					hint: "Filter: name, state:running",
+					small: (c) => a($, { children: [a("span", {
+						class: "line1",
+						children: [a(Mark, {
+							kind: kindOf(c),
+							label: c.State
+						}), a("b", { children: nameOf(c).replace(/\.[a-z0-9]{25}$/, "") })]
+					}), a("span", {
+						class: "line2",
+						children: [
+							c.Status,
+							" · ",
+							imageOf(c)
+						]
+					})] }),
+					empty: a($, { children: [
+						a("h1", { children: "No containers yet" }),
+						a("p", { children: "Start one with:" }),
+						a(Copy, { text: "docker run --detach --publish 8080:80 nginx" })
+					] })
+				}))
+			},
+			{
+				id: "images",
+				title: "Images",
+				count: images.rows?.size,
+				content: () => busy(images, () => a(List, {
+					name: "images",
+					rows: images.rows ?? NO_CONTAINERS,
+					version: images.version,
+					columns: IMAGES,
+					sort: "name",
+					actions: change ? IMAGE_ACTIONS : [],
+					fields: (i) => ({
+						name: i.RepoTags ?? [],
+						id: i.Id
+					}),
+					hint: "Filter: name",
+					small: (i) => a($, { children: [a("span", {
+						class: "line1",
+						children: a("b", { children: i.RepoTags?.[0] ?? short(i.Id) })
+					}), a("span", {
+						class: "line2",
+						children: [
+							bytes(i.Size),
+							" · ",
+							a(Ago, { time: i.Created })
+						]
+					})] }),
+					empty: a($, { children: [a("h1", { children: "No images yet" }), a("p", { children: "They are pulled when a container needs them." })] })
+				}))
+			},
+			{
+				id: "volumes",
+				title: "Volumes",
+				count: volumes.rows?.size,
+				content: () => busy(volumes, () => a(List, {
+					name: "volumes",
+					rows: volumes.rows ?? NO_CONTAINERS,
+					version: volumes.version,
+					columns: VOLUMES,
+					sort: "name",
+					actions: change ? VOLUME_ACTIONS : [],
+					fields: (v) => ({
+						name: v.Name,
+						driver: v.Driver
+					}),
+					hint: "Filter: name",
+					small: (v) => a($, { children: [a("span", {
+						class: "line1",
+						children: a("b", { children: v.Name })
+					}), a("span", {
+						class: "line2",
+						children: [
+							v.Driver,
+							" · ",
+							a(Ago, { time: v.CreatedAt })
+						]
+					})] }),
+					empty: a($, { children: [
+						a("h1", { children: "No volumes yet" }),
+						a("p", { children: "Data that outlives its container. Create one with:" }),
+						a(Copy, { text: "docker volume create data" })
+					] })
+				}))
+			}
+		]
+	})] });
+}
+// src/stacks/keys.tsx
+var KEYS = "/skep/v1/stack-keys";
+var title = (key) => key.Comment || key.ID;
+var rights = (key) => key.Previews ? `the previews of ${key.Stack}` : `${key.Stack} and its previews`;
+var warning = (key) => key.HostAccess.length > 0 && `${key.Stack} reaches its nodes, and so does the key, through ${key.HostAccess.join(", ")}.`;
+function Keys({ stack }) {
+	const { value, error } = usePolled(isAdmin() ? KEYS : void 0, {
+		read: get,
+		pause: 5e3
+	});
+	if (!isAdmin()) return a("div", {
+		class: "empty",
+		children: a("p", { children: "Only admins see the keys of pipelines." })
+	});
+	if (!value) return a(Pending, { error });
+	const keys = value.filter((key) => !stack || key.Stack === stack);
+	return a($, { children: [a(Stale, { error }), a("div", {
+		class: "d-page",
+		children: [a("div", {
+			class: "d-compare",
+			children: [
+				a("p", {
+					class: "soft",
+					children: ["With an SSH key, a pipeline deploys one stack and nothing else.", keys.length === 0 && " There is no key yet."]
+				}),
+				a("span", { class: "space" }),
+				mayChange() && a("button", {
+					type: "button",
+					onClick: () => openDialog("Add a key", (close) => a(Add, {
+						stack: stack ?? "",
+						close
+					})),
+					children: "Add a key…"
+				})
+			]
+		}), keys.map((key) => a("section", {
+			class: "d-card",
+			"aria-label": title(key),
+			children: [
+				a("div", {
+					class: "d-compare",
+					children: [
+						a("h2", {
+							class: "d-break",
+							children: title(key)
+						}),
+						a("span", { class: "space" }),
+						mayChange() && a("button", {
+							type: "button",
+							onClick: () => remove(key),
+							children: "Remove…"
+						})
+					]
+				}),
+				a(Facts$1, { facts: [
+					["Deploys", rights(key) + (key.HasServices ? "" : " (not deployed yet)")],
+					["Further host names", key.Hosts.join(", ")],
+					["Further ports", key.Ports.join(", ")],
+					["Last used", key.UsedAt ? a(Ago, { time: key.UsedAt }) : "never"],
+					["Added", a(Ago, { time: key.CreatedAt })],
+					["Fingerprint", key.Fingerprint]
+				] }),
+				warning(key) && a("p", {
+					class: "waiting",
+					children: warning(key)
+				})
+			]
+		}, key.ID))]
+	})] });
+}
+function remove(key) {
+	confirmAction({
+		title: `Remove the key ${title(key)}?`,
+		label: "Remove",
+		danger: true,
+		command: skep("stack", "key", "rm", key.ID),
+		children: a("p", { children: [
+			"It no longer deploys ",
+			rights(key),
+			", and its connections end. The services keep running."
+		] }),
+		run: () => call("DELETE", `${KEYS}/${key.ID}`).then(refresh)
+	});
+}
+function Add(props) {
+	const [stack, setStack] = s(props.stack);
+	const [publicKey, setPublicKey] = s("");
+	const [previews, setPreviews] = s(false);
+	const [granted, setGranted] = s("");
+	const words = granted.split(/[\s,]+/).filter(Boolean);
+	const isPort = (word) => /^\d+$/.test(word);
+	const run = async () => {
+		if (publicKey.includes("PRIVATE KEY")) throw new Error("This is a private key, so it was not sent. Paste the file that ends with .pub.");
+		const key = await call("POST", KEYS, {
+			Stack: stack,
+			PublicKey: publicKey,
+			Previews: previews,
+			Hosts: words.filter((word) => !isPort(word)),
+			Ports: words.filter(isPort).map(Number)
+		});
+		refresh();
+		toast(`With this key, ssh://root@MANAGER deploys ${rights(key)}.`);
+	};
+	const flags = [...previews ? ["--previews"] : [], ...words.flatMap((word) => [isPort(word) ? "--port" : "--host", word])];
+	return a(Confirm, {
+		title: "Add a key",
+		label: "Add",
+		close: props.close,
+		run,
+		disabled: !stack || !publicKey.trim(),
+		command: skep("stack", "key", "add", ...flags, stack || "STACK", "deploy.pub"),
+		children: [
+			!props.stack && a("label", {
+				class: "field",
+				children: [a("span", { children: "Stack" }), a("input", {
+					value: stack,
+					onInput: (e) => setStack(e.currentTarget.value),
+					ref: first,
+					autocomplete: "off",
+					spellcheck: false
+				})]
+			}),
+			a("label", {
+				class: "field",
+				children: [a("span", { children: "Public key (the contents of deploy.pub)" }), a("textarea", {
+					rows: 3,
+					value: publicKey,
+					onInput: (e) => setPublicKey(e.currentTarget.value),
+					ref: first,
+					spellcheck: false
+				})]
+			}),
+			a("label", {
+				class: "field",
+				children: [a("span", { children: "Host names and ports besides those that the stack has" }), a("input", {
+					value: granted,
+					onInput: (e) => setGranted(e.currentTarget.value),
+					placeholder: "*.example.com 8080",
+					autocomplete: "off",
+					spellcheck: false
+				})]
+			}),
+			a("label", {
+				class: "d-check",
+				children: [a("input", {
+					type: "checkbox",
+					checked: previews,
+					onChange: (e) => setPreviews(e.currentTarget.checked)
+				}), a("span", { children: "Only the previews of the stack" })]
+			})
+		]
+	});
+}
 // src/stacks/history.ts
 function stateAt(history, id, now, tried = false) {
 	const state = new Map();
@@ -5119,7 +6006,7 @@ function stateAt(history, id, now, tried = false) {
 	}
 	return state;
 }
-function compareStates(old, next, network) {
+function compareStates(old, next, names) {
 	const out = [];
 	for (const name of [...new Set([...old.keys(), ...next.keys()])].sort()) {
 		const [a, b] = [old.get(name), next.get(name)];
@@ -5127,7 +6014,7 @@ function compareStates(old, next, network) {
 		if (!old.has(name)) out.push({
 			name,
 			kind: b ? "created" : "unknown",
-			changes: b ? changes([], facts(b, network)) : []
+			changes: b ? differences(void 0, b, names) : []
 		});
 		else if (!next.has(name)) out.push({
 			name,
@@ -5135,7 +6022,7 @@ function compareStates(old, next, network) {
 			changes: []
 		});
 		else if (both && a && b) {
-			const found = changes(facts(a, network), facts(b, network));
+			const found = differences(a, b, names);
 			if (found.length > 0) out.push({
 				name,
 				kind: "updated",
@@ -5156,7 +6043,7 @@ function tag(spec) {
 	const name = shortImage(image(spec));
 	return name.slice(name.lastIndexOf("/") + 1).split(":")[1] ?? "latest";
 }
-function describe(stack, history, deploy) {
+function describe$1(stack, history, deploy) {
 	const older = history.slice(history.indexOf(deploy) + 1);
 	return deploy.Services.filter((s) => !s.Inherited).map((s) => {
 		const name = ownName(stack, s.Name);
@@ -5165,10 +6052,11 @@ function describe(stack, history, deploy) {
 		const before = older.map((d) => d.Services.find((o) => o.Name === s.Name && !o.Reverted)).find(Boolean)?.Spec;
 		if (!before) return name;
 		if (image(before) !== image(s.Spec) && tag(before) !== tag(s.Spec)) return `${name} ${tag(before)} → ${tag(s.Spec)}`;
-		const found = changes(facts(before), facts(s.Spec));
+		const found = differences(before, s.Spec);
 		const [only] = found;
 		if (!only) return `${name} restarted`;
-		return found.length > 1 || !only.old || !only.new ? `${name}: ${count(found.length, "setting")}` : `${name} ${only.old} → ${only.new} ${only.name}`;
+		if (found.length > 1) return `${name}: ${count(found.length, "setting")}`;
+		return only.name === "deploy.replicas" ? `${name} ${only.old} → ${only.new} replicas` : `${name}: ${only.name}`;
 	});
 }
 function moment(time) {
@@ -5191,7 +6079,7 @@ async function goBack(stack, deploy, history) {
 	const removed = plan.Remove;
 	const work = [...removed, ...plan.Services.filter((s) => s.Change !== "keep").map((s) => s.Name)];
 	if (work.length === 0) return toast([`No service of ${stack} would change.`, ...plan.Warnings].join(" "));
-	const list = compareStates(now, stateAt(history, deploy.ID, now), networkName).filter((d) => work.includes(d.name));
+	const list = compareStates(now, stateAt(history, deploy.ID, now), NAMES$1).filter((d) => work.includes(d.name));
 	const isRisky = removed.length + plan.Questions.length > 0;
 	confirmAction({
 		title: `Return ${stack} to the deploy of ${moment(deploy.Time)}?`,
@@ -5314,9 +6202,9 @@ function Deploys({ stack, history, now }) {
 	const differences = A(() => {
 		if (!chosen) return [];
 		const own = stateAt(history, chosen.ID, now, true);
-		if (other === "now") return compareStates(own, now, networkName);
+		if (other === "now") return compareStates(own, now, NAMES$1);
 		const base = other ? stateAt(history, other, now) : new Map();
-		return history.findIndex((d) => d.ID === other) < position && other ? compareStates(own, base, networkName) : compareStates(base, own, networkName);
+		return history.findIndex((d) => d.ID === other) < position && other ? compareStates(own, base, NAMES$1) : compareStates(base, own, NAMES$1);
 	}, [
 		history,
 		now,
@@ -5335,17 +6223,26 @@ function Deploys({ stack, history, now }) {
 					deploy: d.ID,
 					with: ""
 				}),
-				children: [a("span", {
-					class: "soft",
-					children: [
-						a(Ago, { time: d.Time }),
-						i === 0 && " · latest",
-						hasFailed(d) && a($, { children: [" · ", a("span", {
-							class: "failed",
-							children: "failed"
-						})] })
-					]
-				}), a("span", { children: describe(stack, history, d).slice(0, 6).join(", ") })]
+				children: [
+					a("span", {
+						class: "soft",
+						children: [
+							d.Number && `version ${d.Number} · `,
+							a(Ago, { time: d.Time }),
+							d.Author && ` by ${d.Author}`,
+							i === 0 && " · latest",
+							hasFailed(d) && a($, { children: [" · ", a("span", {
+								class: "failed",
+								children: "failed"
+							})] })
+						]
+					}),
+					a("span", { children: describe$1(stack, history, d).slice(0, 6).join(", ") }),
+					d.Commit && a("span", {
+						class: "faint",
+						children: ["commit ", d.Commit]
+					})
+				]
 			}) }, d.ID))
 		}), a("section", {
 			"aria-label": "Differences",
@@ -5474,7 +6371,7 @@ function RolloutTab({ stack, rollout, past: { history, now } }) {
 	const good = earlier.find((d) => !hasFailed(d));
 	const differences = A(() => {
 		if (!history.some((d) => d.ID === ID)) return [];
-		return compareStates(earlier[0] ? stateAt(history, earlier[0].ID, now) : new Map(), stateAt(history, ID, now, true), networkName);
+		return compareStates(earlier[0] ? stateAt(history, earlier[0].ID, now) : new Map(), stateAt(history, ID, now, true), NAMES$1);
 	}, [
 		history,
 		now,
@@ -5582,29 +6479,7 @@ function cancel(stack) {
 	});
 }
 // src/stacks/screen.tsx
-function stacks() {
-	const found = new Map();
-	for (const service of store.Services.values()) {
-		if (!service.Stack) continue;
-		const s = store.summary(service.ID);
-		const stack = found.get(service.Stack) ?? {
-			Name: service.Stack,
-			services: [],
-			kind: "off",
-			running: 0,
-			target: 0,
-			updated: 0
-		};
-		stack.services.push(service);
-		if (SEVERITY.indexOf(s.kind) < SEVERITY.indexOf(stack.kind)) stack.kind = s.kind;
-		stack.running += s.running;
-		stack.target += s.target;
-		stack.updated = Math.max(stack.updated, service.Updated ?? 0);
-		found.set(service.Stack, stack);
-	}
-	return found;
-}
-var COLUMNS = [
+var COLUMNS$1 = [
 	{
 		id: "state",
 		title: "",
@@ -5616,8 +6491,8 @@ var COLUMNS = [
 		id: "name",
 		title: "Name",
 		width: "minmax(9rem, 1fr)",
-		cell: (s) => a("b", { children: s.Name }),
-		sort: (s) => s.Name
+		cell: (s) => a("b", { children: s.name }),
+		sort: (s) => s.name
 	},
 	{
 		id: "trouble",
@@ -5646,18 +6521,23 @@ var COLUMNS = [
 	},
 	{
 		id: "updated",
-		title: "Last update",
+		title: "Last deploy",
 		width: "8rem",
 		first: -1,
-		cell: (s) => a(Ago, { time: s.updated }),
-		sort: (s) => s.updated
+		cell: (s) => a(Ago, { time: s.deploys?.Latest?.Time }),
+		sort: (s) => seconds(s.deploys?.Latest?.Time)
 	}
 ];
 function Trouble({ stack }) {
-	const text = stack.services.map((s) => ({
-		name: ownName(stack.Name, s.Name),
-		...store.summary(s.ID)
-	})).filter((s) => bad(s.kind)).map((s) => `${s.name}: ${trouble(s)}`).join("; ");
+	const services = stack.problems.flatMap((p) => p.subject.service ?? []).map((s) => `${ownName(stack.name, s.Name)}: ${trouble(store.summary(s.ID))}`);
+	const hosts = stack.hosts.filter((h) => h.obstacle).map((h) => `${h.address}: ${h.obstacle}`);
+	const data = stack.risks.filter((r) => r.kind !== "waiting").map((r) => `${r.name}: ${r.text}`);
+	const text = [
+		...hasFailed(stack.deploys?.Latest ?? {}) ? ["the last deploy has failed"] : [],
+		...services,
+		...hosts,
+		...data
+	].join("; ");
 	return text ? a("span", {
 		class: stack.kind,
 		title: text,
@@ -5665,19 +6545,19 @@ function Trouble({ stack }) {
 	}) : a(PreviewNote, { services: stack.services });
 }
 function StacksScreen() {
-	const version = useStore("Services", "Tasks");
-	const rows = useThrottled(stacks, version, []);
-	return a(List, {
+	const { all, error } = useApplications();
+	const rows = A(() => new Map(all.filter((a) => a.isStack).map((a) => [a.name, a])), [all]);
+	return a($, { children: [a(Stale, { error }), a(List, {
 		name: "stacks",
 		rows,
-		version,
-		columns: COLUMNS,
+		version: 0,
+		columns: COLUMNS$1,
 		sort: "name",
 		urgent: (s) => bad(s.kind),
-		href: (s) => href("stacks", s.Name),
-		label: (s) => s.Name,
+		href: (s) => href("stacks", s.name),
+		label: (s) => s.name,
 		fields: (s) => ({
-			name: s.Name,
+			name: s.name,
 			service: s.services.map((o) => o.Name),
 			state: [WORDS$3[s.kind], bad(s.kind) ? "bad" : "ok"]
 		}),
@@ -5685,7 +6565,7 @@ function StacksScreen() {
 			class: "line1",
 			children: [
 				a(Mark, { kind: s.kind }),
-				a("b", { children: s.Name }),
+				a("b", { children: s.name }),
 				s.running,
 				"/",
 				s.target
@@ -5700,15 +6580,14 @@ function StacksScreen() {
 		})] }),
 		empty: a($, { children: [
 			a("h2", { children: "No stacks yet" }),
-			a("p", { children: "A stack is a group of services from one Compose file. Deploy one with:" }),
-			a(Copy, { text: "skep stack deploy --compose-file compose.yml shop" })
+			a("p", { children: "A stack is a group of services from one Compose file. To deploy one, run this next to the file:" }),
+			a(Copy, { text: "skep up" })
 		] })
-	});
+	})] });
 }
 function StackScreen({ name }) {
-	const version = useStore("Services", "Tasks", "Load");
-	const stack = A(stacks, [version]).get(name);
-	const services = A(() => new Map(stack?.services.map((s) => [s.ID, s])), [version, name]);
+	const stack = useApplications().all.find((a) => a.isStack && a.name === name);
+	const services = A(() => new Map(stack?.services.map((s) => [s.ID, s])), [stack]);
 	if (!stack) return a("div", {
 		class: "empty",
 		children: [a("h1", { children: ["There is no stack ", name] }), a("p", {
@@ -5725,7 +6604,7 @@ function StackScreen({ name }) {
 	}, name);
 }
 function Details({ stack, services }) {
-	const name = stack.Name;
+	const name = stack.name;
 	const past = usePast(name);
 	const { value } = past;
 	const rollout = value?.latest;
@@ -5735,14 +6614,18 @@ function Details({ stack, services }) {
 			name,
 			note: a("span", {
 				class: "d-note",
-				children: [a("span", { children: [
-					count(stack.services.length, "service"),
-					" · ",
-					stack.running,
-					" of ",
-					stack.target,
-					" tasks running"
-				] }), a(PreviewNote, { services: stack.services })]
+				children: [
+					a("span", { children: [
+						count(stack.services.length, "service"),
+						" · ",
+						stack.running,
+						" of ",
+						stack.target,
+						" tasks running"
+					] }),
+					stack.deploys?.Current && a("span", { children: ["version ", stack.deploys.Current.Number] }),
+					a(PreviewNote, { services: stack.services })
+				]
 			})
 		}),
 		rollout && param("tab") !== "deploy" && a(RolloutNotice, { rollout }),
@@ -5771,10 +6654,156 @@ function Details({ stack, services }) {
 						stack: name,
 						past
 					})
-				}
+				},
+				...isAdmin() ? [{
+					id: "keys",
+					title: "Keys",
+					content: () => a(Keys, { stack: name })
+				}] : []
 			]
 		})
 	] });
+}
+// src/volumes/fields.tsx
+var FLAGS = {
+	"--replace": ["Replace", "Put the volume that the target already has aside for a day"],
+	"--repin": ["Repin", "Change the constraints that bind the services to their node"],
+	"--alone": ["Alone", "Restore only this volume, not the others of its services"]
+};
+var permits = (flags) => Object.fromEntries(flags.map((flag) => [FLAGS[flag][0], true]));
+function Permissions(props) {
+	const { chosen, onChange } = props;
+	return a($, { children: props.all.filter((flag) => chosen.includes(flag) || props.error.includes(flag)).map((flag) => a("label", {
+		class: "d-check",
+		children: [a("input", {
+			type: "checkbox",
+			checked: chosen.includes(flag),
+			onChange: (e) => onChange(e.currentTarget.checked ? [...chosen, flag] : chosen.filter((f) => f !== flag))
+		}), a("span", { children: [
+			FLAGS[flag][1],
+			" (",
+			flag,
+			")"
+		] })]
+	}, flag)) });
+}
+function NodeChoice(props) {
+	return a("label", {
+		class: "field",
+		children: [a("span", { children: props.label }), a("select", {
+			value: props.value,
+			onChange: (e) => props.onChange(e.currentTarget.value),
+			children: [a("option", {
+				value: "",
+				children: props.none
+			}), props.nodes.map((n) => a("option", {
+				value: n.ID,
+				children: n.Name
+			}, n.ID))]
+		})]
+	});
+}
+// src/volumes/follow.tsx
+var POLL$1 = 300;
+var PATIENCE = 3e4;
+var movePath = (volume) => `/skep/v1/volumes/${encodeURIComponent(volume)}/move`;
+function useFollower(closed) {
+	const [move, setMove] = s();
+	const [abort] = s(() => new AbortController());
+	y(() => () => abort.abort(), []);
+	const follow = async (volume, id) => {
+		try {
+			const last = await untilEnded(volume, id, abort.signal, setMove);
+			if (last.Step === "cancelled") throw new Error(step$1(last, nodeName));
+			return last;
+		} finally {
+			if (abort.signal.aborted) toast(closed);
+			setMove(void 0);
+			refresh();
+		}
+	};
+	return {
+		move,
+		signal: abort.signal,
+		follow
+	};
+}
+async function untilEnded(volume, id, signal, show) {
+	let answered = performance.now();
+	for (;;) {
+		const move = await get(movePath(volume), signal).catch((error) => {
+			if (error instanceof ApiError && (error.status === 0 || error.status >= 500) && performance.now() - answered < PATIENCE) return void 0;
+			throw new Error(`${error.message} The managers continue the work: see the screen Volumes.`);
+		});
+		if (move) {
+			if (move.ID !== id) throw new Error(`Another move or restore of ${volume} has begun.`);
+			if (hasEnded(move)) return move;
+			answered = performance.now();
+			show(move);
+		}
+		await new Promise((resolve) => setTimeout(resolve, POLL$1));
+	}
+}
+function Progress({ move }) {
+	if (!move) return null;
+	const cancel = () => void call("DELETE", movePath(move.Volumes[0] ?? "")).then(refresh, (error) => toast(error.message, { bad: true }));
+	return a("p", {
+		class: "d-progress",
+		role: "status",
+		children: [
+			step$1(move, nodeName),
+			" ",
+			mayChange() && move.Step !== "switched" && a("button", {
+				type: "button",
+				class: "d-link",
+				onClick: cancel,
+				children: ["Cancel the ", move.IsRestore ? "restore" : "move"]
+			})
+		]
+	});
+}
+// src/volumes/leaving.ts
+function fits(node, constraint) {
+	const [, key = "", operator, wanted = ""] = /^\s*(\S+?)\s*(==|!=)\s*(.*?)\s*$/.exec(constraint) ?? [];
+	const fields = {
+		"node.id": node.ID,
+		"node.hostname": node.Name,
+		"node.role": node.Role === "observer" ? "manager" : node.Role
+	};
+	const value = key.startsWith("node.labels.") ? node.Labels?.[key.slice(12)] ?? "" : fields[key];
+	return value === void 0 || value.toLowerCase() === wanted.toLowerCase() === (operator === "==");
+}
+function targets(nodes, from) {
+	return [...nodes].filter((n) => n.ID !== from && n.State === "ready" && n.Availability === "active").sort((a, b) => a.Name.localeCompare(b.Name));
+}
+function leaving(node, others, records, forecast, serviceName) {
+	const moves = (forecast.Moves ?? []).filter((m) => m.From === node.ID && m.To !== node.ID);
+	const rows = [...moves, ...(forecast.Waits ?? []).map((w) => ({
+		...w,
+		To: w.From === node.ID ? w.MoveTo ?? "" : ""
+	}))];
+	const found = new Map();
+	for (const record of records.filter((r) => r.NodeID === node.ID && r.Services.length > 0)) {
+		const own = rows.filter((row) => record.Services.includes(serviceName(row.Service)));
+		const planned = own.find((row) => row.To && record.Name.match(/\d+/g)?.includes(String(row.Slot))) ?? own.find((row) => row.To);
+		const to = own.length > 0 ? planned?.To : others.find((other) => (record.Constraints ?? []).every((c) => fits(other, c)))?.ID;
+		found.set(record.Name, {
+			volume: record.Name,
+			services: record.Services,
+			idle: own.length === 0,
+			to: to ?? ""
+		});
+	}
+	for (const move of moves) for (const volume of move.Volumes ?? []) if (!found.has(volume) && !volume.includes("{{")) found.set(volume, {
+		volume,
+		services: [serviceName(move.Service)],
+		idle: false,
+		to: move.To
+	});
+	return [...found.values()].map((one) => node.State === "ready" ? one : {
+		...one,
+		to: ""
+	});
 }
 // src/volumes/drain.tsx
 async function find(node) {
@@ -5901,25 +6930,706 @@ function Offer({ node, one, onChange }) {
 		]
 	})] });
 }
+// src/volumes/backup.tsx
+var backupsPath = (volume, work) => `/skep/v1/swarm-backups/${encodeURIComponent(volume)}/${work}`;
+function complete(name, work) {
+	const isAnswer = (error) => error instanceof ApiError && error.status !== 0;
+	return again(() => call("POST", backupsPath(name, work), {}), null, isAnswer).finally(refresh);
+}
+function backUp({ Name, schedule, isDump }) {
+	if (!schedule) return;
+	confirmAction({
+		title: `Back up ${Name} now?`,
+		label: "Back up",
+		outlasts: true,
+		command: skep("volume", "backup", schedule.name),
+		children: a($, { children: [a("p", {
+			class: "d-break",
+			children: [
+				"The backup goes to ",
+				schedule.to,
+				". ",
+				isDump ? "It contains the output of the service's dump command." : "The containers are frozen for the last changes, usually for less than a second."
+			]
+		}), schedule.keep && a("p", {
+			class: "waiting",
+			role: "note",
+			children: [
+				"The service keeps ",
+				schedule.keep,
+				", so this backup replaces an earlier one of the same day or period. If data was lost since then, restore first."
+			]
+		})] }),
+		run: async () => {
+			const { Backups, Hostname } = await complete(schedule.name, "make");
+			toast(Backups.map((b) => `${b.Volume} on ${Hostname} is backed up: ${bytes(b.Size)}, of which ${bytes(b.Sent ?? 0)} were sent.`).join(" "));
+		}
+	});
+}
+function checkBackups({ Name, schedule }) {
+	if (!schedule) return;
+	confirmAction({
+		title: `Check the backups of ${Name}?`,
+		label: "Check",
+		outlasts: true,
+		command: skep("volume", "backups", "--check", schedule.name),
+		children: a("p", {
+			class: "d-break",
+			children: [
+				"A node reads all backups from ",
+				schedule.to,
+				". That can take hours, and some providers charge for it. The check ends if you close this browser tab."
+			]
+		}),
+		run: async () => {
+			const { Backups } = await complete(schedule.name, "check");
+			if (Backups.length === 0) throw new Error(`No backups were found in ${schedule.to}.`);
+			const damaged = Backups.filter((b) => b.Damaged || b.Damage);
+			const newest = damaged.at(-1);
+			if (newest) throw new Error(`${damaged.length} of ${count(Backups.length, "backup")} damaged. The backup of ${moment$1(seconds(newest.Time))}: ${newest.Damage}`);
+			toast(`No damage in ${count(Backups.length, "backup")} of ${Name}.`);
+		}
+	});
+}
+// src/volumes/move.tsx
+function moveVolume(volume, node = "") {
+	openDialog(`Move ${volume.Name}`, (close) => a(MoveDialog, {
+		volume,
+		node,
+		close
+	}));
+}
+function MoveDialog({ volume, node, close }) {
+	const [to, setTo] = s(node);
+	const [flags, setFlags] = s([]);
+	const [refusal, setRefusal] = s("");
+	const { move, follow } = useFollower(`The managers continue the move of ${volume.Name}.`);
+	const run = async () => {
+		const begun = await call("POST", movePath(volume.Name), {
+			Node: to,
+			...permits(flags)
+		}).catch((error) => {
+			setRefusal(error.message);
+			throw error;
+		});
+		toast(step$1(await follow(volume.Name, begun.ID), nodeName));
+	};
+	const choose = (id) => {
+		setTo(id);
+		setFlags([]);
+		setRefusal("");
+	};
+	const from = nodeName(volume.NodeID);
+	return a(Confirm, {
+		title: `Move ${volume.Name}?`,
+		label: "Move",
+		close,
+		run,
+		disabled: !to,
+		command: skep("volume", "move", ...flags, volume.Name, to ? nodeName(to) : "NODE"),
+		children: [
+			a("p", { children: [
+				"The tasks of ",
+				volume.Services.join(", "),
+				" keep running during the copy, stop for the last changes, and start on the other node. Their other volumes move, too. ",
+				from,
+				" keeps its files for a day."
+			] }),
+			a("fieldset", {
+				class: "d-fields",
+				disabled: !!move,
+				children: [a(NodeChoice, {
+					label: `From ${from} to`,
+					none: "Choose a node…",
+					nodes: targets(store.Nodes.values(), volume.NodeID),
+					value: to,
+					onChange: choose
+				}), a(Permissions, {
+					all: ["--replace", "--repin"],
+					error: refusal,
+					chosen: flags,
+					onChange: setFlags
+				})]
+			}),
+			a(Progress, { move })
+		]
+	});
+}
+// src/volumes/protect.tsx
+var PREFIX = "com.skep.protect.";
+var POLL = 500;
+var MAX_WARNINGS = 2;
+function ProtectionNotice() {
+	const { value, error } = useProtection();
+	if (!value || error) return error ? a("p", {
+		class: "notice bad",
+		role: "alert",
+		children: ["The protection is unknown: ", error]
+	}) : null;
+	const { IsProtected, Target, Time, Error, IsRehearsal } = value;
+	return a("section", {
+		class: "notice d-protection",
+		"aria-label": "Protection",
+		children: [a("p", { children: [
+			a(Mark, {
+				kind: Error ? "failed" : Target && !IsRehearsal ? "running" : "waiting",
+				label: ""
+			}),
+			" ",
+			!IsProtected && a($, { children: [a("b", { children: "Protection is off." }), " Only services with their own labels have standbys and backups."] }),
+			IsProtected && a($, { children: [
+				a("b", { children: "Protection is on." }),
+				" The stacks of skep up get standbys",
+				Target ? `, and nightly backups in ${Target}.` : ", but no backups."
+			] }),
+			Target && Time && a($, { children: [
+				" Their versions, secrets and images were last backed up ",
+				a(Ago, { time: Time }),
+				"."
+			] }),
+			IsRehearsal && a("span", {
+				class: "waiting",
+				children: " This swarm is a rehearsal, or its recovery has not ended, so it makes no backups."
+			}),
+			Error && a("span", {
+				class: "failed",
+				children: [" The backup of the stacks has failed: ", Error]
+			})
+		] }), mayChange() && a("span", {
+			class: "buttons",
+			children: [
+				!IsProtected && a("button", {
+					type: "button",
+					onClick: turnOn,
+					children: "Protect…"
+				}),
+				!Target && a("button", {
+					type: "button",
+					onClick: explainBackups,
+					children: "Add backups…"
+				}),
+				IsProtected && a("button", {
+					type: "button",
+					onClick: () => turnOff(!!Target),
+					children: "Turn off…"
+				})
+			]
+		})]
+	});
+}
+function turnOn() {
+	confirmAction({
+		title: "Give all stacks standbys?",
+		label: "Protect",
+		outlasts: true,
+		command: skep("protect"),
+		children: a("p", { children: "Each volume and directory of a stack of skep up gets a copy on a second node, which takes over if the first one fails. This also applies to later stacks. A standby is not a backup." }),
+		run: () => change(true)
+	});
+}
+function turnOff(hasBackups) {
+	confirmAction({
+		title: "Turn off the protection?",
+		label: "Turn off",
+		danger: true,
+		outlasts: true,
+		typed: "off",
+		command: skep("protect", "--off"),
+		children: a("p", { children: ["Services get no further standbys and backups, unless their labels request them.", hasBackups && " The existing backups stay. The swarm forgets their key, so only your key file opens them."] }),
+		run: () => change(false)
+	});
+}
+function explainBackups() {
+	openDialog("Add backups", (close) => a($, { children: [
+		a("h2", { children: "Add backups" }),
+		a("p", { children: "Run this on your computer, with the access keys of the bucket in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY:" }),
+		a(Copy, { text: "skep protect --to s3://BUCKET/PREFIX" }),
+		a("p", { children: "The target can also be a directory that all nodes have mounted. The command writes skep-recovery.key. Keep that file outside of these servers: nothing can be restored without it." }),
+		a("div", {
+			class: "buttons",
+			children: a("button", {
+				type: "button",
+				ref: first,
+				onClick: close,
+				children: "Close"
+			})
+		})
+	] }));
+}
+async function change(isOn) {
+	const { Version, Spec } = await get("/swarm");
+	const labels = { ...Spec["Labels"] };
+	const secret = labels[`${PREFIX}secret`];
+	if (isOn) labels[`${PREFIX}to`] ??= "none";
+	else for (const name of [
+		"to",
+		"secret",
+		"since"
+	]) delete labels[PREFIX + name];
+	await call("POST", `/swarm/update?version=${Version.Index}`, {
+		...Spec,
+		Labels: labels
+	});
+	refresh();
+	const failures = [];
+	const warnings = [];
+	for (const stack of new Set([...store.Services.values()].flatMap((s) => s.Stack ?? []))) await apply(stack, warnings).catch((error) => failures.push(`${stack}: ${error.message}`));
+	refresh();
+	if (failures.length > 0) throw new Error(`The swarm has the new setting, but these stacks keep their earlier one. When their services run, repeat skep protect${isOn ? "" : " --off"}. ${failures.join("; ")}`);
+	for (const name of secret && !isOn ? [secret, `${secret}-stacks`] : []) await call("DELETE", `/secrets/${encodeURIComponent(name)}`).catch(() => {});
+	const more = warnings.length > MAX_WARNINGS ? [`skep protect prints all ${warnings.length} warnings.`] : [];
+	toast([
+		`Protection is ${isOn ? "on" : "off"}.`,
+		...warnings.slice(0, MAX_WARNINGS),
+		...more
+	].join(" "));
+}
+async function apply(stack, warnings) {
+	const path = `/skep/v1/stacks/${encodeURIComponent(stack)}`;
+	const { Services } = await call("POST", `${path}/plan`, { Protect: true });
+	warnings.push(...Services.flatMap((s) => (s.Placement ?? []).map((line) => `${s.Name} ${line}.`)));
+	if (Services.every((s) => s.Change === "keep")) return;
+	let deploy = (await call("POST", `${path}/apply`, {
+		Protect: true,
+		Accepted: []
+	})).Deploy;
+	while (deploy && !deploy.EndedAt) {
+		await new Promise((resolve) => setTimeout(resolve, POLL));
+		deploy = await get(deployPath(stack));
+	}
+	if (deploy?.State === "failed") throw new Error(deploy.Errors.join("; "));
+}
+// src/volumes/restore.tsx
+var describe = (backup) => `${moment$1(seconds(backup.Time))} (${duration(now() - seconds(backup.Time))} ago, ${bytes(backup.Size)})`;
+var keyOf = (backup) => `${backup.Time} ${backup.Origin}`;
+function useAnswer(target, body) {
+	const key = body && JSON.stringify(body);
+	const [state, setState] = s({});
+	y(() => {
+		if (!key) return;
+		const abort = new AbortController();
+		again(() => call("POST", target, body, abort.signal), abort.signal).then((answer) => setState({
+			answer,
+			key
+		}), (error) => abort.signal.aborted || setState({
+			error: error.message,
+			key
+		}));
+		return () => abort.abort();
+	}, [target, key]);
+	return state.key === key ? state : {};
+}
+function restoreVolume(volume) {
+	openDialog(`Restore ${volume.Name}`, (close) => a(Restore, {
+		volume,
+		close
+	}));
+}
+function Restore({ volume: { Name, NodeID }, close }) {
+	const [node, setNode] = s("");
+	const [picked, setPicked] = s("");
+	const [flags, setFlags] = s([]);
+	const { move, follow } = useFollower(`The managers continue the restore of ${Name}.`);
+	const listed = useAnswer(backupsPath(Name, "list"), { Node: node });
+	const backups = (listed.answer?.Backups ?? []).filter((b) => !b.Damaged).toReversed();
+	const backup = backups.find((b) => keyOf(b) === picked);
+	const selection = backup ? {
+		Until: Math.floor(seconds(backup.Time)),
+		Origin: backup.Origin
+	} : {};
+	const body = backups.length > 0 ? {
+		Node: node,
+		...selection,
+		...permits(flags)
+	} : void 0;
+	const { answer: chosen, error = listed.error ?? "" } = useAnswer(backupsPath(Name, "choose"), body);
+	const run = async () => {
+		const begun = await call("POST", backupsPath(Name, "restore"), {
+			...body,
+			Node: chosen?.NodeID,
+			Backups: chosen?.Backups
+		});
+		toast(step$1(await follow(Name, begun.ID), nodeName));
+	};
+	const options = [
+		...backup ? [
+			"--at",
+			`${backup.Time.slice(0, 19)}Z`,
+			"--origin",
+			backup.Origin
+		] : [],
+		...node ? ["--node", nodeName(node)] : [],
+		...flags
+	];
+	return a(Confirm, {
+		title: `Restore ${Name}?`,
+		label: "Restore",
+		danger: true,
+		typed: Name,
+		close,
+		run,
+		disabled: !chosen,
+		command: skep("volume", "restore", ...options, Name),
+		children: [
+			a("fieldset", {
+				class: "d-fields",
+				disabled: !!move,
+				children: [
+					a("label", {
+						class: "field",
+						children: [a("span", { children: "Backup" }), a("select", {
+							value: backup ? picked : "",
+							onChange: (e) => setPicked(e.currentTarget.value),
+							children: [a("option", {
+								value: "",
+								children: "The last one"
+							}), backups.map((b) => a("option", {
+								value: keyOf(b),
+								children: describe(b)
+							}, keyOf(b)))]
+						})]
+					}),
+					a(NodeChoice, {
+						label: "Node",
+						none: `${nodeName(NodeID)}, which has the volume`,
+						nodes: targets(store.Nodes.values(), NodeID),
+						value: node,
+						onChange: setNode
+					}),
+					a(Permissions, {
+						all: ["--alone", "--repin"],
+						error,
+						chosen: flags,
+						onChange: setFlags
+					})
+				]
+			}),
+			error ? a("p", {
+				class: "error",
+				role: "alert",
+				children: error
+			}) : chosen ? a(Question, { chosen }) : listed.answer && !body ? a("p", {
+				class: "error",
+				role: "alert",
+				children: [Name, " has no readable backup."]
+			}) : a("p", {
+				class: "d-forecast faint",
+				"aria-busy": "true",
+				children: "Reading the backups…"
+			}),
+			a(Progress, { move })
+		]
+	});
+}
+function Question({ chosen }) {
+	const stopped = chosen.Services.filter((s) => s.HasTask).map((s) => s.Name).join(", ");
+	return a("div", {
+		class: "d-forecast",
+		role: "status",
+		children: [chosen.Backups.map((b) => a("p", { children: [
+			a("b", { children: b.Volume }),
+			" on ",
+			chosen.Hostname,
+			" gets the files of ",
+			describe(b),
+			"."
+		] }, b.Volume)), a("p", { children: [stopped && `This restarts ${stopped} on ${chosen.Hostname}. `, "Replaced files are kept for a day."] })]
+	});
+}
+// src/volumes/screen.tsx
+var holder = (v) => v.NodeID ? nodeName(v.NodeID) : "";
+var canMove = (v) => v.Services.length > 0 && !v.move;
+var canRestore = (v) => !!v.backup && !v.isDump && !v.move;
+var canBackUp = (v) => !!v.schedule && !v.move;
+var stateWord = (v) => v.text || "backed up";
+var Words = ({ state }) => a("span", {
+	class: state.kind === "running" ? void 0 : state.kind,
+	title: state.text,
+	children: state.text
+});
+var Saved = ({ volume: v }) => v.Services.length > 0 ? a($, { children: [v.isDump && "dump: ", a(Words, { state: backupState(v.backup, now()) })] }) : null;
+var Standby = ({ volume: v }) => v.standby ? a(Words, { state: standbyState(v.standby, nodeName, now()) }) : a("span", {
+	class: "faint",
+	children: "none"
+});
+var Users = ({ volume: v }) => v.Services.length > 0 ? a($, { children: v.Services.map((name, i) => a("span", { children: [i > 0 && ", ", a("a", {
+	href: href("services", name),
+	children: name
+})] }, name)) }) : a("span", {
+	class: "faint",
+	children: "no service"
+});
+var Holder = ({ volume: v }) => v.move ? a(Words, { state: {
+	kind: "starting",
+	text: step$1(v.move, nodeName)
+} }) : v.kind === "lost" || v.Missing ? a(Words, { state: v }) : a($, { children: holder(v) });
+var COLUMNS = [
+	{
+		id: "state",
+		title: "",
+		width: "16px",
+		cell: (v) => a(Mark, {
+			kind: v.kind,
+			label: stateWord(v)
+		}),
+		sort: (v) => SEVERITY.indexOf(v.kind)
+	},
+	{
+		id: "name",
+		title: "Name",
+		width: "minmax(9rem, 3fr)",
+		cell: (v) => a("b", {
+			title: v.Directory,
+			children: volumeTitle(v)
+		}),
+		sort: volumeTitle
+	},
+	{
+		id: "node",
+		title: "Node",
+		width: "minmax(7rem, 1.5fr)",
+		cell: (v) => a(Holder, { volume: v }),
+		sort: holder
+	},
+	{
+		id: "services",
+		title: "Used by",
+		width: "minmax(8rem, 1.5fr)",
+		drop: 1,
+		cell: (v) => a(Users, { volume: v }),
+		sort: (v) => v.Services.join()
+	},
+	{
+		id: "backup",
+		title: "Last verified backup",
+		width: "minmax(10rem, 3fr)",
+		cell: (v) => a(Saved, { volume: v }),
+		sort: (v) => seconds(v.backup?.Last?.Time)
+	},
+	{
+		id: "standby",
+		title: "Standby",
+		width: "minmax(10rem, 3fr)",
+		drop: 2,
+		cell: (v) => a(Standby, { volume: v })
+	}
+];
+var ACTIONS = [
+	{
+		key: "b",
+		label: "back up",
+		run: backUp,
+		when: canBackUp
+	},
+	{
+		key: "r",
+		label: "restore",
+		run: restoreVolume,
+		when: canRestore
+	},
+	{
+		key: "m",
+		label: "move",
+		run: moveVolume,
+		when: canMove
+	}
+];
+function Volumes() {
+	const { value, error } = useVolumes();
+	const rows = A(() => new Map(value?.map((v) => [v.Name, v])), [value]);
+	if (!value) return a(Pending, { error });
+	return a($, { children: [
+		a(Stale, { error }),
+		a(ProtectionNotice, {}),
+		a(List, {
+			name: "volumes",
+			rows,
+			version: 0,
+			columns: COLUMNS,
+			sort: "name",
+			urgent: (v) => bad(v.kind),
+			actions: mayChange() ? ACTIONS : [],
+			href: (v) => href("volumes", v.Name),
+			label: volumeTitle,
+			hint: "Filter: name, node:m1, state:bad",
+			fields: (v) => ({
+				name: [v.Name, v.Directory ?? ""],
+				node: holder(v),
+				service: v.Services,
+				state: bad(v.kind) ? "bad" : "ok"
+			}),
+			small: (v) => a($, { children: [a("span", {
+				class: "line1",
+				children: [
+					a(Mark, {
+						kind: v.kind,
+						label: stateWord(v)
+					}),
+					a("b", { children: volumeTitle(v) }),
+					holder(v)
+				]
+			}), a("span", {
+				class: "line2",
+				children: v.text ? a(Words, { state: v }) : a($, { children: ["backup ", a(Saved, { volume: v })] })
+			})] }),
+			empty: a($, { children: [
+				a("h2", { children: "No volumes yet" }),
+				a("p", { children: "The managers record a volume when a task mounts it:" }),
+				a(Copy, { text: "skep service create --name db --mount src=data,dst=/data IMAGE" })
+			] })
+		})
+	] });
+}
+function VolumeScreen({ name }) {
+	useStore("Managers");
+	const { value, error } = useVolumes();
+	if (!value) return a(Pending, { error });
+	const volume = value.find((v) => v.Name === name);
+	if (!volume) return a("div", {
+		class: "empty",
+		children: [a("h1", { children: ["There is no volume ", name] }), a("p", { children: a("a", {
+			href: href("volumes"),
+			children: "All volumes"
+		}) })]
+	});
+	const { backup, standby, nextBackup } = volume;
+	const home = volume.Copies?.find((copy) => copy.IsDirectory)?.NodeID;
+	return a($, { children: [
+		a(Stale, { error }),
+		a(Title, {
+			kind: volume.kind,
+			state: stateWord(volume),
+			name: volumeTitle(volume),
+			note: volume.text,
+			children: isAdmin() && a("fieldset", {
+				class: "buttons d-below",
+				disabled: !mayChange(),
+				"aria-label": "Actions",
+				children: [
+					a("button", {
+						type: "button",
+						disabled: !canBackUp(volume),
+						onClick: () => backUp(volume),
+						children: "Back up…"
+					}),
+					a("button", {
+						type: "button",
+						disabled: !volume.schedule,
+						onClick: () => checkBackups(volume),
+						children: "Check…"
+					}),
+					a("button", {
+						type: "button",
+						disabled: !canRestore(volume),
+						onClick: () => restoreVolume(volume),
+						children: "Restore…"
+					}),
+					a("button", {
+						type: "button",
+						disabled: !canMove(volume),
+						onClick: () => moveVolume(volume),
+						children: "Move…"
+					}),
+					home && a("button", {
+						type: "button",
+						disabled: !canMove(volume) || store.Nodes.get(home)?.State !== "ready",
+						onClick: () => moveVolume(volume, home),
+						children: "Move back…"
+					})
+				]
+			})
+		}),
+		a("div", {
+			class: "d-page",
+			children: [
+				a(Progress, { move: volume.move }),
+				a(Facts$1, { facts: [
+					["Directory", volume.Directory],
+					["Volume", volume.Directory && name],
+					["Node", holder(volume)],
+					["Used by", a(Users, { volume })],
+					["Last verified backup", volume.Services.length > 0 && a($, { children: [a(Saved, { volume }), backup?.Last && backup.StartedAt && "; one is being made"] })],
+					["Last full check", backup?.Last && a(Words, { state: checkState(backup, now()) })],
+					["Target", volume.schedule?.to],
+					["Size of the backup", backup?.Last && bytes(backup.Last.Size)],
+					["Next backup", nextBackup && `in ${duration(seconds(nextBackup) - now())}`],
+					["Standby", a(Standby, { volume })],
+					["Other copies", volume.Copies?.map((copy) => nodeName(copy.NodeID)).join(", ")]
+				] }),
+				home && a("p", {
+					class: "waiting",
+					children: [
+						"The current files are on ",
+						holder(volume),
+						", in the data root of Skep. The directory ",
+						volume.Directory,
+						" on ",
+						nodeName(home),
+						" gets them when the volume moves back."
+					]
+				}),
+				backup?.Failure && a("p", {
+					class: "error",
+					children: [
+						"The backup of ",
+						moment$1(seconds(backup.Failure.Time)),
+						" failed: ",
+						backup.Failure.Error
+					]
+				}),
+				backup?.Warning && a("p", {
+					class: "waiting",
+					children: ["Warning of the last backup: ", backup.Warning]
+				}),
+				standby?.Error && a("p", {
+					class: "error",
+					children: ["Standby: ", standby.Error]
+				}),
+				volume.isDump && a("p", {
+					class: "soft",
+					children: "The backups contain the output of a command instead of the files, so the page cannot restore them."
+				}),
+				!backup && volume.Services.length > 0 && a("p", {
+					class: "soft",
+					children: [
+						"For scheduled backups, run ",
+						a("code", { children: "skep protect --to TARGET" }),
+						" if ",
+						a("code", { children: "skep up" }),
+						" has deployed its service. Give other services the labels ",
+						a("code", { children: "skep.backup" }),
+						", ",
+						a("code", { children: "skep.backup.to" }),
+						" and ",
+						a("code", { children: "skep.backup.secret" }),
+						"."
+					]
+				})
+			]
+		})
+	] });
+}
 // src/details.tsx
 var details_exports = __exportAll({
-	Answers: () => Answers,
+	Cluster: () => Cluster,
 	Configs: () => Configs,
 	Drain: () => Drain,
 	Events: () => Events,
 	Failures: () => Failures,
 	HostScreen: () => HostScreen,
 	Hosts: () => Hosts,
-	ListedTraits: () => ListedTraits,
+	Keys: () => Keys,
 	LogsScreen: () => LogsScreen,
 	Networks: () => Networks,
 	NodeScreen: () => NodeScreen,
-	ScaleNote: () => ScaleNote,
+	Nodes: () => Nodes,
 	Secrets: () => Secrets,
 	ServiceScreen: () => ServiceScreen,
+	Services: () => Services,
 	StackScreen: () => StackScreen,
 	StacksScreen: () => StacksScreen,
+	ThisHost: () => ThisHost,
 	VolumeScreen: () => VolumeScreen,
 	Volumes: () => Volumes
 });
-export { Answers, Configs, Drain, Events, Failures, HostScreen, Hosts, ListedTraits, LogsScreen, Networks, NodeScreen, ScaleNote, Secrets, ServiceScreen, StackScreen, StacksScreen, VolumeScreen, Volumes, FORMATS as n, details_exports as t };
+export { Cluster, Configs, Drain, Events, Failures, HostScreen, Hosts, Keys, LogsScreen, Networks, NodeScreen, Nodes, Secrets, ServiceScreen, Services, StackScreen, StacksScreen, ThisHost, VolumeScreen, Volumes, FORMATS as n, details_exports as t };

@@ -27,7 +27,11 @@ function plan({ world, match: [, stack] }) {
   return { Number: 3, Remove: [], Services, Questions: world.questions ?? [], Warnings: [] };
 }
 
-function rollBack({ world, match: [, stack], body }) {
+function apply({ world, match: [, stack], body }) {
+  if (body.Protect) {
+    world.requests.push({ protect: stack });
+    return { Objects: [], Deploy: { ID: "6", State: "succeeded", StartedAt: at(0), EndedAt: at(0), Errors: [], Steps: [] } };
+  }
   world.requests.push({ rollback: stack, ...body.Rollback, Accepted: body.Accepted });
   const Steps = [step(`${stack}_proxy`, "applied"), step(`${stack}_web`, "waiting", { After: [`${stack}_proxy`] })];
   world.deploys[stack] = { ID: "5", State: "running", StartedAt: at(0), EndedAt: null, Errors: [], Steps };
@@ -41,5 +45,5 @@ export const routes = [
   ["GET", DEPLOY, inspect],
   ["DELETE", DEPLOY, (request) => Object.assign(inspect(request), { State: "reverting", Errors: ["the deploy was cancelled"] })],
   ["POST", /^\/skep\/v1\/stacks\/([^/]+)\/plan$/, plan],
-  ["POST", /^\/skep\/v1\/stacks\/([^/]+)\/apply$/, rollBack],
+  ["POST", /^\/skep\/v1\/stacks\/([^/]+)\/apply$/, apply],
 ];

@@ -1,6 +1,7 @@
 // Routes for the details of services and stacks: why, logs, shell, load, history, forecast and changes of services.
 import { latest } from "./deploys.mjs";
 import { fields, LABELS, mounts } from "./features.mjs";
+import { events as swarmEvents } from "./swarm.mjs";
 import { id, now } from "./tables.mjs";
 
 /** Spec of a service as the Engine API returns it, made from its row. */
@@ -124,13 +125,13 @@ function load({ world, url }) {
   return { Step, Start: Math.floor(now()) - 1440 * Step, Series };
 }
 
-/** The timeline of a service or node, as JSON lines. */
+/** The timeline of the swarm, a service or a node, as JSON lines. */
 function timeline({ world, url, response }) {
   const { service, node } = JSON.parse(url.searchParams.get("filters") ?? "{}");
   const [key, name] = service ?? node ?? [];
   const event = (Type, Action, ID, age, Attributes) => ({ Type, Action, Actor: { ID, Attributes }, scope: "swarm", timeNano: Math.round((now() - age) * 1e9) });
   const image = world.find("Services", key)?.Image ?? "";
-  const events = node ? [
+  const events = !key ? swarmEvents(world).filter((e) => e.timeNano / 1e9 >= url.searchParams.get("since")) : node ? [
     event("node", "update", key, 7200, { name, "state.new": "down", "state.old": "ready" }),
     event("node", "update", key, 7000, { name, "state.new": "ready", "state.old": "down" }),
   ] : [

@@ -127,7 +127,7 @@ function backups({ world, match: [, volume, work], body }) {
 }
 
 /** As the managers do, which permit viewers only a list of calls. */
-const forAdmins = (handle) => (request) => {
+export const forAdmins = (handle) => (request) => {
   if (request.state === "viewer") throw { status: 403, message: "viewers cannot make this call" };
   return handle(request);
 };

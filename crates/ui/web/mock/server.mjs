@@ -14,6 +14,7 @@ import * as deploys from "./deploys.mjs";
 import * as details from "./details.mjs";
 import * as engine from "./engine.mjs";
 import * as features from "./features.mjs";
+import * as swarm from "./swarm.mjs";
 import { SCENES } from "./tables.mjs";
 import { accept } from "./websocket.mjs";
 
@@ -173,7 +174,7 @@ function route(mock, request, response, url, body) {
   const changing = request.method !== "GET" && url.pathname !== "/skep/v1/forecast";
   if (changing && mock.state === "rejected") throw { status: 500, message: "rpc error: code = Unknown desc = update out of sequence" };
   if (changing && mock.state === "viewer") throw { status: 403, message: "viewers cannot change anything" };
-  for (const [method, path, handle] of [...details.routes, ...deploys.routes, ...features.routes, ...engine.routes]) {
+  for (const [method, path, handle] of [...details.routes, ...deploys.routes, ...features.routes, ...swarm.routes, ...engine.routes]) {
     const match = method === request.method && path.exec(decodeURIComponent(url.pathname));
     if (match) return handle({ world: mock.world, state: mock.state, request, response, url, match, body });
   }

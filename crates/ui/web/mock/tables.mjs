@@ -26,6 +26,8 @@ export class World {
   index = 1;
   /** Moves, restores and renewals that the page has requested. */
   requests = [];
+  /** Keys of pipelines. */
+  keys = [];
   swarm = { State: "active", Role: "manager", ClusterID: "c1", Name: "shop-prod", Managers: [] };
   /** Called with table and row, or with table, `undefined` and an ID. */
   onChange = () => {};

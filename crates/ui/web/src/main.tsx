@@ -11,9 +11,11 @@
 import { render } from "preact";
 import "./app.css";
 import { listen } from "./core/keys.ts";
-import { followLinks } from "./core/url.ts";
+import { followLinks, href, param, path } from "./core/url.ts";
 import { Page } from "./page.tsx";
 
+// The map was the first screen, and links to it have its parameters.
+if (path() === "/" && ["group", "colour", "q"].some(param)) history.replaceState(null, "", href("map") + location.search + location.hash);
 listen();
 followLinks();
 const root = document.getElementById("app");

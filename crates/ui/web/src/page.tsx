@@ -16,8 +16,7 @@ import { Copy } from "./parts/copy.tsx";
 import { closeDialog, Dialogs, first as initial, openDialog } from "./parts/dialog.tsx";
 import { Facts } from "./parts/title.tsx";
 import { toast, Toasts } from "./parts/toast.tsx";
-import { loadDetails, SCREENS, type Screen } from "./screens.tsx";
-import { ThisHost } from "./screens/this-host.tsx";
+import { loadDetails, SCREENS, ThisHost, type Screen } from "./screens.tsx";
 
 export function Page() {
   const [error, setError] = useState<string>();
@@ -84,7 +83,7 @@ function Navigation({ screens, screen, item }: { screens: readonly Screen[]; scr
   });
   const all = screens.filter((s) => s.nav);
   const link = (s: Screen) => (
-    <a key={s.path} href={href(s.path)} class={s.phone || all.length <= 3 ? undefined : "rare"} aria-current={s === screen ? "page" : undefined} onClick={closeDialog}>
+    <a key={s.path} href={href(s.path)} class={s.phone || all.length <= 3 ? undefined : "rare"} aria-current={s.path === (screen?.below ?? screen?.path) ? "page" : undefined} onClick={closeDialog}>
       {s.title}
       {s.count && <span class="number">{s.count().toLocaleString("en")}</span>}
       {s.path === "" && troubles > 0 && <span class="number failed"><span aria-hidden="true">▲</span>{troubles}<span class="spoken"> problems</span></span>}
@@ -107,7 +106,7 @@ function Loading() {
 
 function Content({ screen, rest }: { screen: Screen | undefined; rest: string[] }) {
   if (!store.manages && screen?.path !== "events") return <Alone />;
-  if (!screen) return <div class="empty"><h1>There is no such page</h1><p><a href={href("")}>Back to the cluster</a></p></div>;
+  if (!screen) return <div class="empty"><h1>There is no such page</h1><p><a href={href("")}>Back to the applications</a></p></div>;
   const { list: All, item: One } = screen;
   return rest.length > 0 && One ? <One path={rest} /> : <><h1 class="spoken">{screen.title}</h1><All /></>;
 }

@@ -13,7 +13,8 @@ const { now, synchronize } = await load("core/clock.ts");
 const { Store } = await load("core/store.ts");
 const { compare, matches, parseFilter } = await load("core/filter.ts");
 const { bytes, count, duration, percent } = await load("core/format.ts");
-const { latest } = await load("core/latest.ts");
+const { latest } = await load("core/events.ts");
+const { applications } = await load("home/model.ts");
 const { onlyNode, problems } = await load("core/problems.ts");
 const { plainError, shortError } = await load("core/errors.ts");
 const { lines } = await load("core/api.ts");
@@ -40,14 +41,43 @@ test("changes update counts, and only the last state of an object counts", () =>
   assert.equal(s.tasksOn("n").size, 1);
 });
 
-test("latest changes come first, with one failure of each service", () => {
-  const failed = { State: "failed", Desired: "shutdown", Err: "task: non-zero exit (1)" };
-  const s = store([task("t1"), task("t2", { ...failed, Since: 300 }), { ...task("t2", { ...failed, Since: 290 }), ID: "t2b" }], { Created: 100, Updated: 200, Update: { State: "completed", Started: 150, Completed: 200 } });
-  const texts = (max) => latest(s, max).map((change) => `${change.at} ${change.text}`);
-  assert.deepEqual(texts(9), ["300 a task failed on m1: exit 1", "200 updated"]);
-  s.apply({ Set: { Services: [service({ Created: 100, Updated: 400, CanRollBack: true })], Nodes: [{ ID: "n", Name: "m1", State: "down", Since: 500 }] } });
-  assert.deepEqual(texts(2), ["500 is down", "400 settings changed"]);
-  assert.deepEqual(latest(store([], { Created: 100, Updated: 130 }), 1).map((change) => change.text), ["created"]);
+test("latest changes name incidents, and a deploy stands for the changes of its services", () => {
+  const event = (time, Type, Action, Attributes) => ({ Type, Action, Actor: { Attributes }, timeNano: time * 1e9 });
+  const crash = (time, service) => event(time, "task", "fail", { name: `${service}.1`, service, node: "m1", error: "task: non-zero exit (1)" });
+  const events = [
+    event(5, "service", "update", { name: "shop_web", "replicas.old": "1", "replicas.new": "2" }),
+    event(11, "service", "update", { name: "shop_web", client: "skep@m1" }),
+    event(12, "service", "failover", { name: "shop_db", from: "m1", to: "m2", missing: "55s" }),
+    crash(13, "shop_web"),
+    crash(14, "shop_2_web"),
+    event(15, "stack", "deploy_fail", { name: "shop", started: "1970-01-01T00:00:10Z", error: "web was rolled back" }),
+    event(20, "volume", "backup_fail", { name: "pg", service: "shop_db", error: "full" }),
+    crash(30, "solo"),
+    crash(31, "solo"),
+    event(40, "node", "update", { name: "m1", "network.new": "cut-off" }),
+  ];
+  const texts = (max) => latest(events, (service) => service.replace(/_?[a-z]+$/, ""), 50, max).map((c) => `${c.time} ${c.kind} ${c.name} ${c.text}`);
+  const incidents = [
+    "20 failed shop_db the backup of pg failed: full",
+    "15 failed shop the deploy failed: web was rolled back",
+    "12 failed shop_db failover from m1 to its standby on m2: up to 55 s of changes are lost",
+  ];
+  assert.deepEqual(texts(3), incidents, "later events displace no incident");
+  assert.deepEqual(texts(9), [
+    "40 lost m1 is cut off from most other nodes", "31 failed solo solo.1 failed on m1: exit 1", incidents[0], incidents[1],
+    "14 failed shop_2_web shop_2_web.1 failed on m1: exit 1", incidents[2], "5 running shop_web 1 → 2 tasks",
+  ]);
+});
+
+test("applications that need attention come first, and services without a stack are applications", () => {
+  const s = new Store();
+  const Services = [["a_web", "a"], ["b_web", "b"], ["c_db", "c"], ["d_db", "d"], ["a"]].map(([Name, Stack]) => ({ ID: Name, Name, Stack, Replicas: 1 }));
+  Object.assign(Services[0], { Ports: ["8080:80/tcp", "53:53/udp", "81/tcp"] });
+  Object.assign(Services[2], { HostPaths: ["/srv/db"] });
+  s.load({ Index: 1, Swarm: { State: "active" }, Services, Tasks: Services.map(({ ID }) => task("t1", { ID, Service: ID })) });
+  const sources = { stacks: [{ Name: "b", Latest: { State: "failed" } }], volumes: [{ Name: "pg", Services: ["d_db"], kind: "failed", text: "backup: failed" }] };
+  const lines = applications(s, sources, 200).map((a) => [a.name, a.isStack, a.kind, ...a.ports, ...a.risks.map((r) => r.name)].join(" "));
+  assert.deepEqual(lines, ["b true failed", "d true failed pg", "c true running /srv/db", "a true running 8080 53/udp", "a false running"]);
 });
 
 test("only the tasks of a job's present run count", () => {
@@ -154,7 +184,9 @@ test("a service is alone on its node only if others could run its tasks", () => 
 
 test("problems name the node, its age and how many tasks have moved", () => {
   const s = store([task("t1", { Node: "x" }), { ...task("t1"), ID: "t1-old", Desired: "shutdown" }, task("t2", { State: "pending", Node: undefined, Err: "no suitable node" })]);
-  s.apply({ Set: { Nodes: [{ ID: "n", Name: "m1", State: "down", Since: 160 }] } });
+  // It had ended before the node was lost.
+  const earlier = task("t1", { ID: "t1-older", State: "shutdown", Desired: "shutdown" });
+  s.apply({ Set: { Tasks: [earlier], Nodes: [{ ID: "n", Name: "m1", State: "down", Since: 160 }] } });
   assert.deepEqual(problems(s, 200).map((p) => p.text), ["has not answered for 40 s; 1 task now runs on other nodes", "1 of 2 tasks has waited for 1 min: no suitable node"]);
 });
 

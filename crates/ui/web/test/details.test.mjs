@@ -15,14 +15,15 @@ const { expression, lineTest, marked } = await load("logs/filter.ts");
 const { expanded, levelOf, plain } = await load("logs/line.ts");
 const { pieces } = await load("logs/ansi.ts");
 const { Seen } = await load("logs/feed.ts");
-const { changes, facts, period } = await load("service/facts.ts");
+const { differences } = await load("service/differences.ts");
+const { period } = await load("service/facts.ts");
 const { divide } = await load("service/slots.ts");
 const { details, summary } = await load("actions/forecast.ts");
 const { find, score } = await load("actions/words.ts");
 const { compareStates, describe, stateAt } = await load("stacks/history.ts");
 const { lines } = await load("charts/plot.ts");
 const { byAddress, obstacle } = await load("hosts/model.ts");
-const { concerns, happening } = await load("charts/events.ts");
+const { concerns, happening } = await load("core/events.ts");
 const { docker } = await load("actions/command.ts");
 const { withImage, tagged, scaled, restarted, shortImage } = await load("actions/spec.ts");
 
@@ -136,20 +137,43 @@ test("default values are no differences between specs", () => {
   explicit.TaskTemplate.ForceUpdate = 9;
   explicit.UpdateConfig = { Parallelism: 1, FailureAction: "pause", Monitor: 5e9, MaxFailureRatio: 0, Order: "stop-first" };
   explicit.EndpointSpec.Ports[0].Protocol = "tcp";
-  assert.deepEqual(changes(facts(SPEC), facts(explicit)), []);
+  assert.deepEqual(differences(SPEC, explicit), []);
 });
 
-test("differences between specs are named as people call them", () => {
+test("differences between specs are named by the keys of a Compose file", () => {
   const next = structuredClone(SPEC);
   next.TaskTemplate.ContainerSpec.Image = "nginx:1.28@sha256:cd";
   next.TaskTemplate.ContainerSpec.Env = ["B=x=z", "C="];
   next.TaskTemplate.ContainerSpec.Privileges = { NoNewPrivileges: true };
   next.Mode = { Global: {} };
-  const found = changes(facts(SPEC), facts(next)).map((c) => `${c.group}/${c.name}: ${c.old} > ${c.new}`);
-  assert.deepEqual(found, [
-    "Container/image: nginx:1.27 > nginx:1.28", "Environment/B: x=y > x=z", 'Environment/C:  > ""', "Scale/mode:  > global: one task on every node",
-    "Other/TaskTemplate.ContainerSpec.Privileges.NoNewPrivileges:  > true", "Environment/A: 1 > ", "Scale/replicas: 3 > ",
+  assert.deepEqual(differences(SPEC, next).map((c) => `${c.name}: ${c.old} > ${c.new}`), [
+    "image: nginx:1.27 > nginx:1.28", "environment: B: x=y > x=z", 'environment: C:  > ""', "deploy.mode:  > global: one task on every node",
+    "security_opt: NoNewPrivileges:  > true", "environment: A: 1 > ", "deploy.replicas: 3 > ",
   ]);
+});
+
+test("differences name files, builds and secrets, and show no hashes or internal labels", () => {
+  const spec = (digit, more = {}) => ({
+    Name: "app_web",
+    Labels: {
+      "com.docker.stack.namespace": "app", "com.docker.stack.image": "app-web", "com.skep.up.files": digit.repeat(64),
+      "com.skep.up.sources": JSON.stringify([["./same.conf", "0".repeat(12)], ["./nginx/default.conf", digit.repeat(12)]]), ...more,
+    },
+    TaskTemplate: { ContainerSpec: {
+      Image: `app-web@sha256:${digit.repeat(64)}`,
+      Mounts: ["0", "1"].map((Subpath) => ({ Type: "image", Source: `sha256:${digit.repeat(64)}`, Target: `/etc/${Subpath}`, ImageOptions: { Subpath } })),
+      Secrets: [{ SecretName: `app_key_${digit.repeat(8)}`, File: { Name: "key" } }],
+    } },
+  });
+  const lines = (old, next) => differences(old, next).map((c) => `${c.name} | ${c.note ?? c.new}`);
+  const protect = { "com.skep.protect": "skep.volume.copies,skep.backup.to", "skep.volume.copies": "2", "skep.backup.to": "s3://b" };
+  assert.deepEqual(lines(spec("1"), spec("2", protect)), [
+    "image | app-web: another image with the same name", "skep protect | standby, backups in s3://b", "./nginx/default.conf | has changed", "secrets: key | its content has changed",
+  ]);
+  assert.doesNotMatch(lines(undefined, spec("1", protect)).join(), /\d{8}|com\./);
+  const unnamed = spec("1", { "com.skep.up.sources": undefined });
+  assert.deepEqual(lines(unnamed, spec("1")), []);
+  assert.ok(lines(unnamed, spec("2")).includes("./nginx/default.conf | this file or another one of the service has changed"));
 });
 
 test("periods are exact", () => {

@@ -198,10 +198,10 @@ test("maintenance begins and ends, a certificate is renewed, and Scale mentions 
 test("a viewer sees host names, backups and runs, and has no action", async () => {
   const { page, mock, quiet, close } = await open({ state: "viewer" });
   await sees(page, "No: 3 of 4 volumes need attention");
-  for (const [path, text] of [["hosts", "blog.example.com"], ["hosts/blog.example.com", "Only admins see requests."], ["stacks/shop?tab=deploy", "fatal:"], ["volumes", "11 h ago"], ["volumes/shop_pgdata", "on m2 is up to date"], ["services/data_nightly?tab=runs", "succeeded"]]) {
+  for (const [path, text] of [["keys", "Only admins see the keys"], ["hosts", "blog.example.com"], ["hosts/blog.example.com", "Only admins see requests."], ["stacks/shop?tab=deploy", "fatal:"], ["volumes", "11 h ago"], ["volumes/shop_pgdata", "on m2 is up to date"], ["services/data_nightly?tab=runs", "succeeded"]]) {
     await visit(page, `${mock.url}/ui/${path}`);
     await sees(page, text);
-    assert.equal(await page.getByRole("button", { name: /roll back|back up|check|restore|move|maintenance|renew|run now|pause/i }).count(), 0, path);
+    assert.equal(await page.getByRole("button", { name: /protect|backups|key|roll back|back up|check|restore|move|maintenance|renew|run now|pause/i }).count(), 0, path);
   }
   quiet();
   await close();
@@ -213,5 +213,74 @@ test("an answer is unknown while its request fails", async () => {
   await page.route("**/swarm/failures", (route) => route.fulfill({ status: 503, json: { message: "no leader" } }));
   await sees(page, "Unknown: no leader");
   assert.equal(await page.getByText("Any single host may fail").count(), 0);
+  await close();
+});
+
+test("the first screen has addresses, versions, deploys and data, and names incidents", async () => {
+  const { page, mock, quiet, close } = await open();
+  const row = (name) => page.getByRole("row", { name, exact: true });
+  await row("shop").getByText("The deploy failed: job shop_migrate has failed").waitFor();
+  assert.equal(await row("shop").getByRole("link", { name: "shop.example.com", exact: true }).getAttribute("href"), "https://shop.example.com");
+  assert.match(await row("shop").innerText(), /ports 80, 443, 8000.*version 3.*0123456789ab.*failed 6 min ago.*by ci.*safe/s);
+  await row("blog").getByText("backup: failed").waitFor();
+  await row("registry").getByText("port 5000").waitFor();
+  const change = (text) => page.getByRole("region", { name: "Latest changes" }).getByRole("listitem").filter({ hasText: text });
+  for (const text of ["up to 55 s of changes are lost", "the backup of blog_data failed", "shop: the deploy failed"]) await change(text).locator(".mark.failed").waitFor();
+  mock.world.events.push({ Type: "stack", Action: "deploy", Actor: { Attributes: { name: "mail", restores: "2" } }, timeNano: Date.now() * 1e6 });
+  await change("mail: rolled back to version 2").waitFor();
+  assert.deepEqual([await change("changes are lost").count(), await change("settings changed").count()], [1, 0]);
+  quiet();
+  await close();
+});
+
+test("protection is turned on and off, a directory moves back, and a key is added and removed", async () => {
+  const { page, mock, quiet, close } = await open({ path: "/ui/volumes" });
+  await button(page, "Protect…").click();
+  await button(page, "Protect").click();
+  await sees(page, "get standbys, but no backups");
+  await page.getByRole("dialog").waitFor({ state: "hidden" });
+  assert.equal(mock.world.requests.splice(0).filter((request) => request.protect).length, 7);
+  await button(page, "Turn off…").click();
+  await sees(page, "skep protect --off");
+  await page.getByLabel("Type off to confirm").fill("off");
+  await button(page, "Turn off").click();
+  await page.getByRole("dialog").waitFor({ state: "hidden" });
+  assert.deepEqual(mock.world.labels, {});
+
+  Object.assign(mock.world.volumes[0], { Directory: "/srv/shop/data", Copies: [{ NodeID: id(mock, "m1"), IsDirectory: true }] });
+  await page.getByRole("link", { name: "/srv/shop/data" }).press("Enter");
+  await button(page, "Move back…").click();
+  await sees(page, "skep volume move shop_pgdata m1");
+
+  await visit(page, `${mock.url}/ui/stacks/shop?tab=keys`);
+  await button(page, "Add a key…").click();
+  await page.getByLabel(/^Public key/).fill("-----BEGIN OPENSSH PRIVATE KEY-----");
+  await button(page, "Add").click();
+  await sees(page, "This is a private key, so it was not sent.");
+  await page.getByLabel(/^Public key/).fill("ssh-ed25519 AAAA <b>ci</b>");
+  await page.getByLabel(/^Host names and ports/).fill("*.example.com, 8080");
+  await sees(page, "skep stack key add --host '*.example.com' --port 8080 shop deploy.pub");
+  await button(page, "Add").click();
+  await page.getByRole("heading", { name: "<b>ci</b>" }).waitFor();
+  assert.deepEqual(mock.world.keys.map((key) => [key.Stack, key.Hosts, key.Ports]), [["shop", ["*.example.com"], [8080]]]);
+  await button(page, "Remove…").click();
+  await button(page, "Remove").click();
+  await sees(page, "There is no key yet.");
+  quiet();
+  await close();
+});
+
+test("a node that others do not reach is named, and the doctor gives the remedy", async () => {
+  const { page, mock, quiet, close } = await open({ scene: "calm" });
+  const change = (name, more) => mock.world.set("Nodes", { ...mock.world.find("Nodes", name), ...more });
+  change("m1", { Silent: [id(mock, "m2")] });
+  await sees(page, "m1 does not reach m2");
+  change("m2", { CutOff: true });
+  await sees(page, "m2 is cut off");
+  assert.equal(await page.getByText("m1 does not reach m2").count(), 0);
+  await page.getByRole("region", { name: "Problems" }).getByRole("link", { name: "m2" }).click();
+  await button(page, "Check the network…").click();
+  await sees(page, "ufw allow 4789/udp");
+  quiet();
   await close();
 });

@@ -6,8 +6,10 @@ import { nameless, open, quit, sees, shot, visit } from "./browser.mjs";
 after(quit);
 
 const SCREENS = [
-  ["cluster", "/ui/", "worker-3"],
-  ["cluster by stack", "/ui/?group=stack&colour=cpu&q=shop", "shop"],
+  ["applications", "/ui/", "version 3"],
+  ["map", "/ui/map", "worker-3"],
+  ["map by stack", "/ui/map?group=stack&colour=cpu&q=shop", "shop"],
+  ["keys", "/ui/keys", "There is no key yet"],
   ["services", "/ui/services", "mail_sync"],
   ["service", "/ui/services/shop_web", "shop_web"],
   ["nodes", "/ui/nodes", "worker-1"],
@@ -67,21 +69,12 @@ test("lists and the navigation fit narrow windows", async () => {
   await close();
 });
 
-test("the latest changes are below a map that does not fill the window", async () => {
-  const { page, quiet, close } = await open({ context: { viewport: { width: 1440, height: 1800 } } });
-  for (const text of ["Latest changes", "update started", "a task failed on"]) await sees(page, text);
-  await shot(page, "latest changes");
-  await page.setViewportSize({ width: 1440, height: 300 });
-  await page.waitForFunction(() => !document.querySelector(".latest"));
-  quiet();
-  await close();
-});
-
 const EMPTY = [
   ["no swarm", { state: "no-swarm" }, "/ui/", ["This host is not part of a swarm", "skep swarm init", "traefik"]],
   ["worker", { state: "worker" }, "/ui/services", ["This host is a worker", "m2 10.0.0.2:2377", "traefik"]],
   ["locked swarm", { state: "locked" }, "/ui/", ["skep swarm unlock"]],
-  ["no service on the map", { scene: "empty" }, "/ui/", ["No services yet", "skep service create"]],
+  ["no application", { scene: "empty" }, "/ui/", ["No services yet", "skep up"]],
+  ["no service on the map", { scene: "empty" }, "/ui/map", ["No services yet", "skep service create"]],
   ["no service in the list", { scene: "empty" }, "/ui/services", ["No services yet"]],
   ["no secret", { scene: "empty" }, "/ui/secrets", ["skep secret create"]],
   ["no config", { scene: "empty" }, "/ui/configs", ["skep config create"]],
@@ -109,7 +102,7 @@ test("a used link and an ended session show how to get a new link", async () => 
   mock.setState("ok");
   await page.goto("about:blank");
   await visit(page, mock.link);
-  await sees(page, "worker-1");
+  await sees(page, "worker-3");
   assert.equal(page.url(), `${mock.url}/ui/`, "the key stays in the address bar");
   mock.setState("no-session");
   await sees(page, "This page needs a new link");
@@ -118,18 +111,18 @@ test("a used link and an ended session show how to get a new link", async () => 
 
 test("a refused link leaves the session, and a new link in the same tab begins one", async () => {
   const { page, mock, close } = await open();
-  await sees(page, "worker-1");
+  await sees(page, "worker-3");
   await page.goto("about:blank");
   await visit(page, `${mock.url}/ui/#k=used`);
   await sees(page, "You are still signed in");
-  await sees(page, "worker-1");
+  await sees(page, "worker-3");
   assert.equal(await page.evaluate(() => localStorage.getItem("skep.key")), "page-key");
   mock.setState("no-session");
   await sees(page, "This page needs a new link");
   mock.setState("ok");
   // As when somebody pastes the link into the address bar: the browser does not load the page again.
   await page.evaluate(() => { location.hash = "#k=link"; });
-  await sees(page, "worker-1");
+  await sees(page, "worker-3");
   assert.equal(page.url(), `${mock.url}/ui/`, "the key stays in the address bar");
   await close();
 });
@@ -140,7 +133,7 @@ test("a session that another tab has begun replaces that of this tab", async () 
   await sees(page, "live");
   const other = await page.context().newPage();
   await visit(other, `${mock.url}/ui/#k=next`);
-  await sees(other, "worker-1");
+  await sees(other, "worker-3");
   // The cookie of the new session has made the old key invalid.
   const refused = page.waitForResponse((response) => response.status() === 401);
   const resumed = page.waitForResponse((response) => response.url().endsWith("/ui/session") && response.ok());
@@ -282,7 +275,9 @@ test("everything is within reach of the keyboard", async () => {
 });
 
 test("the map opens tasks with mouse and keyboard", async () => {
-  const { page, quiet, close } = await open({ scene: "calm" });
+  const { page, quiet, close } = await open({ scene: "calm", path: "/ui/?colour=age" });
+  // Links from the time when the map was the first screen.
+  await page.waitForURL(/\/ui\/map\?colour=age$/);
   const map = page.getByRole("application");
   await sees(page, "4 running");
   await map.focus();
@@ -305,7 +300,9 @@ test("problems come first until another order is chosen", async () => {
   await page.getByRole("button", { name: "Image" }).click();
   await first.getByText("shop_pay").or(first.getByText("mail_sync")).waitFor({ state: "detached" });
   await visit(page, page.url().replace(/services.*/, "stacks"));
-  await first.getByText("sync: exit 1: cannot read").waitFor();
+  await first.getByText("blog_data: backup: failed").waitFor();
+  await page.locator(".row").nth(1).getByText("sync: exit 1: cannot read").waitFor();
+  await page.locator(".row").nth(3).getByText("the last deploy has failed").waitFor();
   quiet();
   await close();
 });

@@ -44,7 +44,7 @@ test("a new browser shows 10,000 tasks", async () => {
     const page = await context.newPage();
     await visit(page, mock.link);
     // Since the beginning of the page load.
-    const shown = await page.waitForFunction(() => /\d running/.test(document.body.innerText) && performance.now());
+    const shown = await page.waitForFunction(() => /\d+ of \d+ tasks/.test(document.body.innerText) && performance.now());
     times.push(await shown.jsonValue());
     await context.close();
   }
@@ -55,7 +55,7 @@ test("a new browser shows 10,000 tasks", async () => {
 });
 
 test("map and list of 10,000 nodes have few elements", async () => {
-  for (const [path, selector, text] of [["/ui/", ".map", "running"], ["/ui/nodes", ".scroll", "node-001"]]) {
+  for (const [path, selector, text] of [["/ui/map", ".map", "running"], ["/ui/nodes", ".scroll", "node-001"]]) {
     const { page, quiet, close } = await open({ scene: "wide", path });
     await sees(page, text);
     const [median] = await frames(page, selector);
@@ -67,7 +67,7 @@ test("map and list of 10,000 nodes have few elements", async () => {
   }
 });
 
-const VIEWS = [["list of services", "/ui/services", ".scroll", "team00"], ["map of tasks", "/ui/", ".map", "running"]];
+const VIEWS = [["list of services", "/ui/services", ".scroll", "team00"], ["map of tasks", "/ui/map", ".map", "running"]];
 
 for (const [name, path, selector, text] of VIEWS) {
   test(`${name} scrolls while 1,000 tasks change per second`, async () => {

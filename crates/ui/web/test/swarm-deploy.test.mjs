@@ -15,12 +15,13 @@ after(quit);
 
 test("a viewer reads the log of a failed migration, and cannot roll back", { skip }, async () => {
   const { page, messages, at } = await enter(process.env.SKEP_VIEWER_LINK);
+  await sees(page, "The deploy failed: job shop_migrate has failed");
   const request = page.waitForRequest(/\/shop\/deploy$/);
   await at("/stacks/shop?tab=deploy");
   await page.getByLabel("Last lines of the log").getByText(LOG).waitFor();
   assert.equal(await page.getByRole("button", { name: /Roll back/ }).count(), 0);
   assert.deepEqual(messages, []);
-  for (const [method, path] of [["POST", "stacks/shop/rollback"], ["POST", "stacks/shop/plan"], ["POST", "stacks/shop/apply"], ["DELETE", "stacks/shop/deploy"], ["GET", "entry/logs"]]) {
+  for (const [method, path] of [["POST", "stacks/shop/rollback"], ["POST", "stacks/shop/plan"], ["POST", "stacks/shop/apply"], ["DELETE", "stacks/shop/deploy"], ["GET", "entry/logs"], ["GET", "stack-keys"]]) {
     await refused(page, await request, method, `/skep/v1/${path}`);
   }
   await page.close();
@@ -29,6 +30,9 @@ test("a viewer reads the log of a failed migration, and cannot roll back", { ski
 test("a user finds why a certificate is missing, and rolls back a failed deploy", { skip }, async () => {
   const { page, messages, at } = await enter(LINK);
   const press = (name) => page.getByRole("button", { name, exact: true }).click();
+  await page.getByRole("row", { name: "shop", exact: true }).filter({ hasText: /version 1.*failed.*job shop_migrate has failed/ }).waitFor();
+  await page.getByRole("row", { name: "site", exact: true }).getByRole("link", { name: "shop.test" }).waitFor();
+  await page.getByRole("region", { name: "Latest changes" }).getByText("the deploy failed: job shop_migrate has failed").waitFor();
   await page.getByRole("region", { name: "Is everything reachable?" }).getByRole("link", { name: "shop.test" }).click();
   await sees(page, "waits after an error");
   await page.getByRole("list", { name: "Problems" }).getByText(/127\.0\.0\.1:9.*refused/).waitFor();
@@ -39,6 +43,9 @@ test("a user finds why a certificate is missing, and rolls back a failed deploy"
   await press("steps");
   await page.getByLabel("Last lines of the log").getByText(LOG).waitFor();
   await page.getByRole("region", { name: "Differences" }).locator("ins").getByText("two").first().waitFor();
+  const differences = await page.getByRole("region", { name: "Differences" }).innerText();
+  assert.match(differences, /\.\/app\.conf\s+has changed/);
+  assert.doesNotMatch(differences, /same\.conf|sha256|com\.skep|[0-9a-f]{12}/);
   await shot(page, "real-failed-deploy");
   await press("Roll back…");
   await page.locator("dialog ins").getByText("one").waitFor();
@@ -46,6 +53,12 @@ test("a user finds why a certificate is missing, and rolls back a failed deploy"
   await press("Change 1 service");
   await closed(page);
   await sees(page, "The last deploy has succeeded");
+
+  await at("/volumes");
+  await press("Protect…");
+  await press("Protect");
+  await closed(page);
+  await sees(page, "get standbys, but no backups");
 
   await at("/services/site?tab=scaling");
   await sees(page, "target: 50");

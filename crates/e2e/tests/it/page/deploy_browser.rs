@@ -27,6 +27,7 @@ services:
     pull_policy: never
     command: sh -c '[ $$V = one ] || { echo "no column <img src=x>"; exit 1; }'
     environment: [V]
+    volumes: ['./same.conf:/same.conf:ro', './app.conf:/app.conf:ro']
     depends_on: [web]
   worker:
     <<: *idle
@@ -45,7 +46,11 @@ fn missing_certificate_and_failed_deploy_in_a_browser() {
     let labels = "-l skep.host=shop.test -l skep.host.port=80 -l skep.host.log=all --scale 1..2 --scale-connections 50";
     let _ = skep(&format!("service create -d --name site --stop-grace-period 0s {labels} busybox:1 httpd -f")).ok();
     std::fs::write(bed.scratch().join("compose.yaml"), PROJECT).expect("written");
-    let up = |version: &str| Run::of(bed.skep_command("manager", &["up"]).current_dir(bed.scratch()).env("V", version));
+    std::fs::write(bed.scratch().join("same.conf"), "same").expect("written");
+    let up = |version: &str| {
+        std::fs::write(bed.scratch().join("app.conf"), version).expect("written");
+        Run::of(bed.skep_command("manager", &["up"]).current_dir(bed.scratch()).env("V", version))
+    };
     let version = || bed.skep("manager", &["service", "exec", "shop_web.1", "sh", "-c", "echo $V"]).ok();
     let _ = up("one").ok();
     up("two").fails("job shop_migrate has failed");

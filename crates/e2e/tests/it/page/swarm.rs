@@ -71,7 +71,7 @@ fn host_that_loses_power_is_shown_as_down_and_its_tasks_elsewhere() {
     let _ = bed.d("manager", "service create -d --name web --replicas 6 web:1").ok();
     let _ = bed.await_running("manager", "web", 6);
     let Some(mut page) = Page::open(&bed, "manager") else { return };
-    page.run("sees", "6 running");
+    page.run("sees", "6 of 6 tasks");
     page.run("goto", "/ui/nodes");
     page.run("sees", "worker2");
     bed.power_off("worker2");

@@ -8,7 +8,7 @@ import { go, href } from "../core/url.ts";
 import { first, openDialog } from "../parts/dialog.tsx";
 import { toast } from "../parts/toast.tsx";
 import { SCREENS } from "../screens.tsx";
-import { shell } from "../screens/services.tsx";
+import { shell } from "../terminal/open.ts";
 import { openAccess } from "./access.tsx";
 import { setAvailability } from "./node.tsx";
 import { canScale, removeService, restartService, rollBack, scaleService, updateImage } from "./service.tsx";

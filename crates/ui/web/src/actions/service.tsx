@@ -6,10 +6,11 @@ import { count } from "../core/format.ts";
 import type { Service } from "../core/rows.ts";
 import { store } from "../core/store.ts";
 import { Confirm, first, openDialog } from "../parts/dialog.tsx";
-import { details, later } from "../parts/later.tsx";
 import { toast } from "../parts/toast.tsx";
-import { Changes } from "../service/changes.tsx";
-import { changes, facts } from "../service/facts.ts";
+import { Changes, NAMES } from "../service/changes.tsx";
+import { differences } from "../service/differences.ts";
+import { facts } from "../service/facts.ts";
+import { ScaleNote } from "../service/traits.tsx";
 import { docker } from "./command.ts";
 import { Preview } from "./preview.tsx";
 import { restarted, scaled, shortImage, tagged, withImage, type Inspected } from "./spec.ts";
@@ -17,8 +18,6 @@ import { change, inspect, offerUndo, pinned, rollBackNow } from "./update.ts";
 
 /** The managers compute each step. For more replicas, this takes longer than a user waits, and one more digit is typed quickly. */
 const MAX_FORECAST = 10_000;
-
-const ScaleNote = later(details, (m) => m.ScaleNote, true);
 
 interface Props {
   row: Service;
@@ -130,7 +129,6 @@ function Back({ row, close, service }: Props & { service: Inspected }) {
     const before = await rollBackNow(row.ID);
     await offerUndo(row, `${row.Name} is being rolled back.`, before);
   };
-  const network = (id: string) => store.Networks.get(id)?.Name ?? id;
   return (
     <Confirm
       title={`Roll back ${row.Name}?`} label="Roll back" close={close} run={run} disabled={!previous}
@@ -138,7 +136,7 @@ function Back({ row, close, service }: Props & { service: Inspected }) {
     >
       {previous ? (
         <>
-          <Changes list={changes(facts(service.Spec, network), facts(previous, network))} none="The previous settings are the same. Rolling back replaces all tasks." />
+          <Changes list={differences(service.Spec, previous, NAMES)} none="The previous settings are the same. Rolling back replaces all tasks." />
           <Pace service={service} back />
           <Preview request={{ Service: row.ID, Spec: previous }} />
         </>

@@ -2,9 +2,9 @@
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { stream } from "../core/api.ts";
 import { now } from "../core/clock.ts";
+import { concerns, happening, type Happening, type SwarmEvent } from "../core/events.ts";
 import { Ago } from "../parts/ago.tsx";
 import { Mark } from "../parts/mark.tsx";
-import { concerns, happening, type Happening, type SwarmEvent } from "./events.ts";
 
 /** Period of the charts in seconds. */
 const PERIOD = 86_400;

@@ -12,7 +12,6 @@ import { go, href } from "../core/url.ts";
 import { CELLS, CELL_WORDS, cellKind, groups, type Group } from "./groups.ts";
 import { cellAt, hit, layout, type Layout } from "./layout.ts";
 import { colouring } from "./colour.ts";
-import { Latest } from "./latest.tsx";
 import { colours, paint } from "./paint.ts";
 
 /** Width of the cluster's margins; the same as in app.css. */
@@ -101,7 +100,6 @@ export function TaskMap({ by, colour, filter }: Props) {
           onMouseMove={move} onMouseLeave={() => setPointed(undefined)} onClick={click} onKeyDown={keys} onBlur={() => setPointed(undefined)}
         />
       </div>
-      <Latest room={size.height - map.height} />
       {pointed && <Hint {...pointed} />}
       {spoken}
     </div>

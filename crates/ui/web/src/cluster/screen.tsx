@@ -1,58 +1,25 @@
-// The first screen: the answers to three questions, present problems in words, then the map of all tasks.
+// The map of all tasks, below the present problems.
 import { useRef } from "preact/hooks";
 import { useStore, useThrottled } from "../core/draw.ts";
 import { useKeys } from "../core/keys.ts";
-import { problems, type Problem } from "../core/problems.ts";
+import { problems } from "../core/problems.ts";
 import { store } from "../core/store.ts";
 import { ended, type Kind } from "../core/summary.ts";
-import { href, param, setParams } from "../core/url.ts";
-import { useNow } from "../parts/ago.tsx";
+import { param, setParams } from "../core/url.ts";
 import { FirstService } from "../parts/first.tsx";
-import { details, later } from "../parts/later.tsx";
-import { Mark } from "../parts/mark.tsx";
+import { Problems } from "../parts/problems.tsx";
 import { COLOURINGS } from "./colour.ts";
 import { CELLS, CELL_WORDS, cellKind, groupings } from "./groups.ts";
 import { TaskMap } from "./map.tsx";
-
-/** More problems at once have a common cause, which the first ones show. */
-const MAX_PROBLEMS = 4;
-
-const Answers = later(details, (m) => m.Answers, true);
 
 export function Cluster() {
   useStore("Services", "Nodes");
   return (
     <>
-      {store.Services.size > 0 && <div class="answers"><Answers /></div>}
-      <Problems />
+      <Problems find={problems} />
       {store.Services.size === 0 && <section class="notice alone"><FirstService /></section>}
       <Map />
     </>
-  );
-}
-
-function Problems() {
-  const version = useStore("Services", "Tasks", "Nodes");
-  const now = useNow();
-  const found = useThrottled(() => problems(store, now), version, [Math.floor(now)]);
-  if (found.length === 0) return null;
-  return (
-    <section class="problems" aria-label="Problems">
-      <ul>{found.slice(0, MAX_PROBLEMS).map((p) => <Line key={p.subject.node?.ID ?? p.subject.service?.ID} problem={p} />)}</ul>
-      {found.length > MAX_PROBLEMS && <a href={`${href("services")}?q=state:bad`}>{found.length - MAX_PROBLEMS} more</a>}
-    </section>
-  );
-}
-
-function Line({ problem }: { problem: Problem }) {
-  const { node, service } = problem.subject;
-  const target = node ? href("nodes", node.Name) : href("services", service?.Name ?? "");
-  return (
-    <li>
-      <Mark kind={problem.kind} />
-      <span class="sentence"><a href={target}><b>{node?.Name ?? service?.Name}</b></a>{node ? " " : ": "}{problem.text}</span>
-      {service && <span class="links"><a href={`${target}?tab=why`}>why</a><a href={`${target}?tab=logs`}>logs</a></span>}
-    </li>
   );
 }
 
@@ -61,7 +28,7 @@ function Map() {
   const by = param("group");
   const colour = param("colour");
   const filter = param("q");
-  useKeys("Cluster", [
+  useKeys("Map", [
     { key: "/", label: "highlight tasks", run: () => input.current?.focus() },
     { key: "Escape", run: () => setParams({ q: "" }) },
   ]);

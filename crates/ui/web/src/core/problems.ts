@@ -3,7 +3,7 @@ import { plainError, shortError } from "./errors.ts";
 import { count, duration } from "./format.ts";
 import type { Node, Service } from "./rows.ts";
 import type { Store } from "./store.ts";
-import { wanted, type Kind, type Summary } from "./summary.ts";
+import { ended, wanted, type Kind, type Summary } from "./summary.ts";
 
 export interface Problem {
   kind: Kind;
@@ -15,13 +15,26 @@ export interface Problem {
 /** A task that waits for a shorter time, in seconds, is normal. */
 const PATIENCE = 3;
 
-export function problems(store: Store, now: number): Problem[] {
-  const found: Problem[] = [];
+/** Nodes to name in a sentence. */
+const MAX_NAMED = 3;
+
+export function nodeProblems(store: Store, now: number): Problem[] {
   const slots: RunningSlots = new Map();
-  for (const node of store.Nodes.values()) {
-    const text = nodeProblem(store, node, now, slots);
-    if (text) found.push({ kind: "lost", subject: { node }, text });
-  }
+  const all = [...store.Nodes.values()].map((node): Problem => ({ kind: "lost", subject: { node }, text: nodeProblem(store, node, now, slots) }));
+  return all.filter((problem) => problem.text);
+}
+
+/** Why a node that is ready does not exchange packets with others. A peer that is down or cut off has a problem of its own. */
+export function reachProblem(store: Store, node: Node): string {
+  if (node.State !== "ready") return "";
+  if (node.CutOff) return "is cut off: most other nodes do not reach it";
+  const peers = (node.Silent ?? []).flatMap((id) => store.Nodes.get(id) ?? []).filter((peer) => peer.State === "ready" && !peer.CutOff);
+  if (peers.length === 0) return "";
+  return `does not reach ${peers.slice(0, MAX_NAMED).map((peer) => peer.Name).join(", ")}${peers.length > MAX_NAMED ? " and others" : ""}`;
+}
+
+export function problems(store: Store, now: number): Problem[] {
+  const found = nodeProblems(store, now);
   const waiting: Problem[] = [];
   for (const service of store.Services.values()) {
     const problem = serviceProblem(service, store.summary(service.ID), now);
@@ -67,10 +80,13 @@ function nodeProblem(store: Store, node: Node, now: number, slots: RunningSlots)
     const largest = node.DiskWarning ? ` (${node.DiskWarning})` : "";
     if (node.FullDisk) return `has a full disk${largest}`;
     if (node.Role === "manager" && !node.Reachable) return "cannot be reached by the other managers";
-    return [largest && `has an almost full disk${largest}`, node.Warning && `reports: ${node.Warning}`].filter(Boolean).join("; ");
+    return [reachProblem(store, node), largest && `has an almost full disk${largest}`, node.Warning && `reports: ${node.Warning}`].filter(Boolean).join("; ");
   }
   if (node.State === "unknown") return `has not reported its state for ${age}`;
-  const moved = [...store.tasksOn(node.ID).values()].filter((t) => !wanted(t) && t.Slot && runningSlots(store, t.Service ?? "", slots).has(t.Slot)).length;
+  // The node also has the tasks that had ended before it was lost.
+  const lost = [...store.tasksOn(node.ID).values()].filter((t) => !wanted(t) && (!ended(t) || t.State === "orphaned"));
+  const replaced = lost.filter((t) => t.Slot && runningSlots(store, t.Service ?? "", slots).has(t.Slot));
+  const moved = new Set(replaced.map((t) => `${t.Service} ${t.Slot}`)).size;
   const rest = moved > 0 ? `; ${count(moved, "task")} now ${moved === 1 ? "runs" : "run"} on other nodes` : "";
   return node.State === "disconnected" ? `has left the swarm ${age} ago${rest}` : `has not answered for ${age}${rest}`;
 }

@@ -22,6 +22,8 @@ export interface Service {
   Secrets?: string[];
   Configs?: string[];
   CanRollBack?: boolean;
+  /** Bind mounts with data. They are no volumes, so they have neither backups nor standbys. */
+  HostPaths?: string[];
 }
 
 export interface Task {
@@ -54,6 +56,10 @@ export interface Node {
   /** The largest data on a disk that is full, or almost. */
   DiskWarning?: string;
   Warning?: string;
+  /** Most other nodes do not reach it. */
+  CutOff?: boolean;
+  /** IDs of the nodes that do not answer its probes. */
+  Silent?: string[];
   Availability?: "active" | "pause" | "drain";
   Address?: string;
   Version?: string;

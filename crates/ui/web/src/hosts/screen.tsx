@@ -7,10 +7,10 @@ import { call } from "../core/api.ts";
 import { now } from "../core/clock.ts";
 import { useStore } from "../core/draw.ts";
 import { seconds } from "../core/format.ts";
-import { refresh, usePolled, type Polled } from "../core/polled.ts";
+import { refresh } from "../core/polled.ts";
 import { isAdmin, mayChange } from "../core/session.ts";
 import { store } from "../core/store.ts";
-import { bad, SEVERITY, type Kind } from "../core/summary.ts";
+import { bad, SEVERITY } from "../core/summary.ts";
 import { href } from "../core/url.ts";
 import { Copy } from "../parts/copy.tsx";
 import { Confirm, confirmAction, openDialog } from "../parts/dialog.tsx";
@@ -19,60 +19,14 @@ import { Mark } from "../parts/mark.tsx";
 import { Pending, Stale } from "../parts/pending.tsx";
 import { Facts, Title } from "../parts/title.tsx";
 import { toast } from "../parts/toast.tsx";
-import { hostsOf, label, MAINTENANCE, nameOf, type FullService } from "../service/full.ts";
-import { useServices } from "../service/traits.tsx";
+import { MAINTENANCE } from "../service/full.ts";
 import { HostLink } from "./link.tsx";
-import { addressOf, byAddress, certificate, entryProblems, isError, obstacle, type Entry, type Host } from "./model.ts";
+import { byAddress, entryProblems, isError, type Entry } from "./model.ts";
 import { Requests, TAIL, useRequests, type RequestLog } from "./requests.tsx";
+import { hostHref, isOnlyPlain, useHosts, type HostRow } from "./rows.ts";
 
 /** Errors of this many seconds are counted. */
 const RECENT = 3600;
-
-export interface HostRow {
-  address: string;
-  service: string;
-  kind: Kind;
-  /** Why requests do not reach the service. */
-  obstacle: string;
-  asleep: boolean;
-  maintenance: boolean;
-  /** True if requests without TLS are answered. */
-  plain: boolean;
-  /** The label `skep.host.log`. */
-  logs: string;
-  /** Number of recent errors. It ends with `+` if the known requests do not cover the whole time, or all nodes. */
-  errors?: string;
-  /** Absent for viewers. */
-  host?: Host;
-  certificate?: { kind: Kind; text: string; valid: boolean };
-}
-
-function rowsOf(services: readonly FullService[], entry: Entry | undefined): HostRow[] {
-  const byName = new Map(services.map((s) => [nameOf(s), s]));
-  const stateOf = (s: FullService | undefined) => ({ asleep: !!s?.Scale?.Asleep, maintenance: !!label(s, MAINTENANCE), plain: label(s, "skep.host.plain") === "allow", logs: label(s, "skep.host.log") });
-  if (entry) {
-    return entry.Hosts.map((host) => {
-      const state = stateOf(byName.get(host.Service));
-      const found = certificate(host, entry, now());
-      const text = obstacle(host, entry, state, now());
-      const kind = state.maintenance ? "waiting" : text && (found.valid || host.Tasks === 0 && !state.asleep) ? "failed" : found.kind;
-      return { address: addressOf(host), service: host.Service, kind, obstacle: text, ...state, host, certificate: found };
-    });
-  }
-  return services.flatMap((s) => hostsOf(s).map((address): HostRow => {
-    const state = stateOf(s);
-    const text = state.maintenance ? "in maintenance" : !state.asleep && store.summary(s.ID).running === 0 ? "no task runs" : "";
-    return { address, service: nameOf(s), kind: state.maintenance ? "waiting" : text ? "failed" : "off", obstacle: text, ...state };
-  }));
-}
-
-/** All host names. The managers refuse the state of the entry to viewers, who get the host names in the labels of services. */
-export function useHosts(): Polled<HostRow[]> & { entry: Entry | undefined } {
-  const services = useServices();
-  const entry = usePolled<Entry>(isAdmin() ? "/skep/v1/entry" : undefined);
-  const value = useMemo(() => (services.value && (entry.value || !isAdmin()) ? rowsOf(services.value, entry.value) : undefined), [services.value, entry.value]);
-  return { value, error: entry.error ?? services.error ?? "", entry: entry.value };
-}
 
 function withErrors(rows: readonly HostRow[], log: RequestLog | undefined): readonly HostRow[] {
   if (!log) return rows;
@@ -82,11 +36,9 @@ function withErrors(rows: readonly HostRow[], log: RequestLog | undefined): read
   return rows.map((r) => (r.logs === "off" ? r : { ...r, errors: `${errors.get(r.address)?.length ?? 0}${more}` }));
 }
 
-export const hostHref = (r: HostRow) => href("hosts", ...r.address.split("/"));
 const errorCount = (r: HostRow) => parseInt(r.errors ?? "0", 10);
 const canRenew = (r: HostRow) => !!r.host?.ExpiresAt && !r.host.OwnCertificate;
 const maintain = (r: HostRow) => openDialog(`Maintenance of ${r.service}`, (close) => <Maintenance row={r} close={close} />);
-const isOnlyPlain = (r: HostRow) => r.plain && r.certificate?.valid === false;
 const stateText = (r: HostRow) => r.obstacle || (r.host?.RedirectsTo ? `redirects to ${r.host.RedirectsTo}` : r.asleep ? "sleeps; a request starts it" : isOnlyPlain(r) ? "HTTP only" : "");
 const State = ({ row }: { row: HostRow }) => <span class={row.obstacle ? row.kind : "soft"}>{stateText(row)}</span>;
 const Certificate = ({ row: { certificate: c } }: { row: HostRow }) => <span class={c && c.kind !== "running" ? c.kind : "soft"}>{c?.text ?? "shown to admins"}</span>;

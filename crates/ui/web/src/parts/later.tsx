@@ -5,8 +5,8 @@ import { again } from "../core/request.ts";
 
 export const details = () => again(() => import("../details.tsx"));
 
-/** Returns a component that draws `pick` of a module once it is loaded. A `small` one is part of a screen, and shows nothing until then. */
-export function later<M, P extends object>(load: () => Promise<M>, pick: (module: M) => ComponentType<P>, small = false): ComponentType<P> {
+/** Returns a component that draws `pick` of a module once it is loaded. */
+export function later<M, P extends object>(load: () => Promise<M>, pick: (module: M) => ComponentType<P>): ComponentType<P> {
   let loaded: ComponentType<P> | undefined;
   return (props: P) => {
     const [, draw] = useState(0);
@@ -20,7 +20,6 @@ export function later<M, P extends object>(load: () => Promise<M>, pick: (module
     }, []);
     const Found = loaded;
     if (Found) return <Found {...props} />;
-    if (small) return null;
     // After an upgrade of Skep, the old page may ask for a file that has changed.
     return error ? <div class="empty"><h1>This part could not be loaded</h1><p>Reload the page. {error}</p></div> : <div class="empty" aria-busy="true" />;
   };

@@ -63,7 +63,7 @@ export interface ListProps<T> {
 
 /** Row heights in pixels; the same as `--row` and `--row-small` in app.css. */
 const ROW = 32;
-const ROW_SMALL = 56;
+const ROW_SMALL = 72;
 
 export function List<T>(props: ListProps<T>) {
   const { name, rows, columns, fields, actions = [] } = props;

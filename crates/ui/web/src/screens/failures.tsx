@@ -1,7 +1,7 @@
 // What the swarm would lose with each of its nodes.
-import { useFailures } from "../cluster/answers.tsx";
 import { count } from "../core/format.ts";
 import { href } from "../core/url.ts";
+import { useFailures } from "../home/answers.tsx";
 import { Pending, Stale } from "../parts/pending.tsx";
 
 export function Failures() {

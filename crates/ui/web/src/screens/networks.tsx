@@ -1,6 +1,7 @@
 // Overlay networks with the services on them, and all published ports of the swarm.
 import { useMemo } from "preact/hooks";
 import { useStore } from "../core/draw.ts";
+import { count } from "../core/format.ts";
 import type { Network, Service } from "../core/rows.ts";
 import { mayChange } from "../core/session.ts";
 import { store } from "../core/store.ts";
@@ -35,7 +36,7 @@ const flags = (n: Network) => [n.Ingress && "ingress", n.Encrypted && "encrypted
 const NETWORKS: Column<Network>[] = [
   { id: "name", title: "Name", width: "minmax(9rem, 2fr)", cell: (n) => <b>{n.Name}</b>, sort: (n) => n.Name },
   { id: "driver", title: "Driver", width: "6rem", drop: 2, cell: (n) => <span class="soft">{n.Driver}</span>, sort: (n) => n.Driver ?? "" },
-  { id: "subnet", title: "Subnet", width: "minmax(8rem, 1fr)", cell: (n) => (n.Subnets ?? []).join(", "), sort: (n) => n.Subnets?.[0] ?? "" },
+  { id: "subnet", title: "Subnet", width: "minmax(8rem, 3fr)", cell: (n) => (n.Subnets ?? []).join(", "), sort: (n) => n.Subnets?.[0] ?? "" },
   { id: "tasks", title: "Tasks", width: "5rem", right: true, first: -1, cell: endpoints, sort: endpoints },
   { id: "free", title: "Addresses", width: "6rem", right: true, drop: 3, first: -1, cell: (n) => size(n), sort: (n) => hosts(n.Subnets?.[0] ?? "/32") },
   { id: "services", title: "Connected services", width: "minmax(10rem, 4fr)", cell: (n) => <ServiceLinks services={members(n)} none="none" />, sort: (n) => members(n).length, first: -1 },
@@ -95,7 +96,7 @@ function All({ version }: { version: number }) {
       name="networks" rows={store.Networks} version={version} columns={NETWORKS} sort="name" actions={mayChange() ? REMOVE : []}
       fields={(n) => ({ name: n.Name, stack: n.Stack ?? "", subnet: n.Subnets ?? [], service: members(n).map((s) => s.Name), option: flags(n) })}
       hint="Filter: name, option:encrypted"
-      small={(n) => <><span class="line1"><b>{n.Name}</b><span class="soft">{endpoints(n)} tasks</span></span><span class="line2">{n.Subnets?.join(", ")} {flags(n).join(", ")}</span></>}
+      small={(n) => <><span class="line1"><b>{n.Name}</b><span class="soft">{count(endpoints(n), "task")}</span></span><span class="line2">{n.Subnets?.join(", ")} {flags(n).join(", ")}</span></>}
       empty={<><h1>No networks yet</h1><p>Services on the same overlay network reach each other by name. Create one with:</p><Copy text="skep network create --driver overlay backend" /></>}
     />
   );

@@ -17,18 +17,20 @@ import { Mark } from "../parts/mark.tsx";
 import { Meter } from "../parts/meter.tsx";
 import { Tabs } from "../parts/tabs.tsx";
 import { Facts, Title } from "../parts/title.tsx";
+import { NodeNotice } from "./node-notice.tsx";
 import { nodeKind, nodeWord } from "./nodes.tsx";
 
 const serviceOf = (t: Task) => store.Services.get(t.Service ?? "");
 const nodeOf = (t: Task) => store.Nodes.get(t.Node ?? "");
 const name = (t: Task) => taskName(t, serviceOf(t), nodeOf(t));
-const kind = (t: Task) => (wanted(t) || ended(t) ? kindOf(t, nodeOf(t)) : "off");
+const kind = (t: Task) => (wanted(t) || ended(t) || nodeOf(t)?.State === "down" ? kindOf(t, nodeOf(t)) : "off");
+const since = (t: Task) => (kind(t) === "lost" && !ended(t) ? nodeOf(t)?.Since : t.Since);
 const word = (t: Task) => (!wanted(t) && !ended(t) && nodeOf(t)?.State === "ready" ? "stopping" : WORDS[kind(t)]);
 
 const COLUMNS: Column<Task>[] = [
   { id: "state", title: "", width: "16px", cell: (t) => <Mark kind={kind(t)} label="" />, sort: (t) => SEVERITY.indexOf(kind(t)) },
   { id: "name", title: "Task", width: "minmax(9rem, 2fr)", cell: (t) => <b>{name(t)}</b>, sort: name },
-  { id: "status", title: "State", width: "minmax(8rem, 3fr)", cell: (t) => <span title={t.Err && plainError(t.Err)}>{word(t)} <span class="faint"><Ago time={t.Since} ago={false} /></span> {t.Err && <span class={kind(t)}>{shortError(t.Err)}</span>}</span>, sort: word },
+  { id: "status", title: "State", width: "minmax(8rem, 3fr)", cell: (t) => <span title={t.Err && plainError(t.Err)}>{word(t)} <span class="faint"><Ago time={since(t)} ago={false} /></span> {t.Err && <span class={kind(t)}>{shortError(t.Err)}</span>}</span>, sort: word },
   { id: "image", title: "Image", width: "minmax(8rem, 2fr)", drop: 2, cell: (t) => <span class="soft">{t.Image ?? serviceOf(t)?.Image}</span>, sort: (t) => t.Image ?? serviceOf(t)?.Image ?? "" },
   { id: "cpu", title: "CPU", width: "5rem", right: true, first: -1, cell: (t) => figure(t, 0), sort: (t) => store.taskLoad.get(t.ID)?.[0] ?? -1 },
   { id: "memory", title: "Memory", width: "6rem", right: true, first: -1, cell: (t) => figure(t, 1), sort: (t) => store.taskLoad.get(t.ID)?.[1] ?? -1 },
@@ -52,6 +54,7 @@ export function NodeScreen({ path: [key = ""] }: { path: string[] }) {
     <>
       <Title kind={nodeKind(node)} state={nodeWord(node)} name={node.Name} note={<Note node={node} />}>{mayChange() && <Buttons node={node} />}</Title>
       <Overview node={node} />
+      <NodeNotice node={node} />
       <Tabs
         name={`About ${node.Name}`}
         tabs={[
@@ -70,7 +73,7 @@ function Tasks({ rows, version, tools }: { rows: ReadonlyMap<string, Task>; vers
       hint="Filter: name, state:failed, stack:shop" tools={tools}
       href={(t) => `${href("services", serviceOf(t)?.Name ?? "")}?task=${t.ID}`} label={name}
       fields={(t) => ({ name: name(t), state: word(t), image: t.Image ?? serviceOf(t)?.Image ?? "", stack: serviceOf(t)?.Stack ?? "" })}
-      small={(t) => <><span class="line1"><Mark kind={kind(t)} label="" /><b>{name(t)}</b>{figure(t, 0)}</span><span class="line2">{word(t)} <Ago time={t.Since} ago={false} /> {t.Err && <span class={kind(t)}>{shortError(t.Err)}</span>}</span></>}
+      small={(t) => <><span class="line1"><Mark kind={kind(t)} label="" /><b>{name(t)}</b>{figure(t, 0)}</span><span class="line2">{word(t)} <Ago time={since(t)} ago={false} /> {t.Err && <span class={kind(t)}>{shortError(t.Err)}</span>}</span></>}
       empty={<><p class="soft">No tasks run on this node.</p>{tools}</>}
     />
   );
@@ -94,7 +97,7 @@ function Buttons({ node }: { node: Node }) {
   const others = (["active", "pause", "drain"] as const).filter((a) => a !== node.Availability);
   const labels = { active: "Activate", pause: "Pause", drain: "Drain" };
   return (
-    <span class="buttons">
+    <span class="buttons d-below">
       {others.map((a) => <button type="button" key={a} onClick={() => setAvailability(node, a)}>{labels[a]}…</button>)}
       {node.State !== "ready" && <button type="button" onClick={() => removeNode(node)}>Remove…</button>}
     </span>

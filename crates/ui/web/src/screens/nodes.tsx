@@ -1,10 +1,11 @@
 // All nodes: state, role, availability, usage and tasks.
 import { useStore } from "../core/draw.ts";
-import { bytes, percent } from "../core/format.ts";
+import { bytes, count, percent } from "../core/format.ts";
+import { reachProblem } from "../core/problems.ts";
 import type { Node } from "../core/rows.ts";
 import { mayChange } from "../core/session.ts";
 import { store } from "../core/store.ts";
-import { ended, wanted, type Kind } from "../core/summary.ts";
+import { bad, ended, wanted, type Kind } from "../core/summary.ts";
 import { href } from "../core/url.ts";
 import { removeNode, setAvailability } from "../actions/node.tsx";
 import { Ago } from "../parts/ago.tsx";
@@ -17,11 +18,13 @@ import { Mark } from "../parts/mark.tsx";
 /** State of a node as a mark: drained and paused nodes are healthy, but get no new tasks. */
 export function nodeKind(node: Node): Kind {
   if (node.State !== "ready") return node.State === "unknown" ? "waiting" : "failed";
+  if (reachProblem(store, node)) return node.CutOff ? "failed" : "waiting";
   return node.Availability === "active" ? "running" : "off";
 }
 
 export function nodeWord(node: Node): string {
   if (node.State !== "ready") return node.State ?? "unknown";
+  if (reachProblem(store, node)) return node.CutOff ? "cut off" : reachProblem(store, node);
   return node.Availability === "drain" ? "drained" : node.Availability === "pause" ? "paused" : "ready";
 }
 
@@ -39,7 +42,7 @@ const memoryShare = (n: Node) => (store.nodeLoad.get(n.ID)?.[1] ?? 0) / (n.Memor
 const COLUMNS: Column<Node>[] = [
   { id: "state", title: "", width: "16px", cell: (n) => <Mark kind={nodeKind(n)} label={nodeWord(n)} />, sort: (n) => ["failed", "waiting", "off", "running"].indexOf(nodeKind(n)) },
   { id: "name", title: "Name", width: "minmax(8rem, 2fr)", cell: (n) => <b>{n.Name}</b>, sort: (n) => n.Name },
-  { id: "status", title: "State", width: "minmax(7rem, 1.5fr)", cell: (n) => <State node={n} />, sort: nodeWord },
+  { id: "status", title: "State", width: "minmax(7rem, 2.5fr)", cell: (n) => <State node={n} />, sort: nodeWord },
   { id: "role", title: "Role", width: "5.5rem", cell: (n) => <span class={n.Role === "manager" ? undefined : "soft"}>{role(n)}</span>, sort: (n) => ["leader", "manager", "observer", "worker"].indexOf(role(n)) },
   { id: "tasks", title: "Tasks", width: "4rem", right: true, first: -1, cell: (n) => taskCount(n), sort: taskCount },
   { id: "cpu", title: "CPU", width: "9rem", drop: 1, first: -1, cell: (n) => store.nodeLoad.has(n.ID) && <Meter share={cpuShare(n)} text={percent(cpuShare(n))} />, sort: cpuShare },
@@ -79,14 +82,14 @@ export function Nodes() {
   const version = useStore("Nodes", "Tasks", "Load");
   return (
     <List
-      name="nodes" rows={store.Nodes} version={version} columns={COLUMNS} sort="role" urgent={(n) => n.State !== "ready"} href={(n) => href("nodes", n.Name)} label={(n) => n.Name}
+      name="nodes" rows={store.Nodes} version={version} columns={COLUMNS} sort="role" urgent={(n) => bad(nodeKind(n))} href={(n) => href("nodes", n.Name)} label={(n) => n.Name}
       actions={mayChange() ? ACTIONS : []} tools={mayChange() && <button type="button" onClick={addHost}>Add a host…</button>}
       fields={(n) => ({ name: n.Name, role: role(n), state: [nodeWord(n), n.State ?? ""], address: n.Address ?? "", version: n.Version ?? "", label: Object.entries(n.Labels ?? {}).map(([k, v]) => `${k}=${v}`) })}
       hint="Filter: name, label:zone=a"
       small={(n) => (
         <>
           <span class="line1"><Mark kind={nodeKind(n)} label="" /><b>{n.Name}</b><span class="soft">{role(n)}</span></span>
-          <span class="line2"><State node={n} /> · {taskCount(n)} tasks{store.nodeLoad.has(n.ID) && ` · ${percent(cpuShare(n))} CPU · ${percent(memoryShare(n))} memory`}</span>
+          <span class="line2"><State node={n} /> · {count(taskCount(n), "task")}{store.nodeLoad.has(n.ID) && ` · ${percent(cpuShare(n))} CPU · ${percent(memoryShare(n))} memory`}</span>
         </>
       )}
       empty={<h1>No nodes</h1>}

@@ -2,32 +2,29 @@
 import { useStore } from "../core/draw.ts";
 import { store } from "../core/store.ts";
 import type { Service } from "../core/rows.ts";
-import { bad, SEVERITY, trouble, wanted, WORDS, type Summary } from "../core/summary.ts";
+import { bad, SEVERITY, trouble, WORDS, type Summary } from "../core/summary.ts";
 import { bytes, percent } from "../core/format.ts";
 import { mayChange } from "../core/session.ts";
 import { go, href } from "../core/url.ts";
 import { canScale, rollBack, scaleService, updateImage } from "../actions/service.tsx";
-import { openTerminal } from "../terminal/open.ts";
+import { ListedTraits } from "../service/traits.tsx";
+import { shell } from "../terminal/open.ts";
 import { Ago } from "../parts/ago.tsx";
 import { FirstService } from "../parts/first.tsx";
-import { details, later } from "../parts/later.tsx";
 import { List, type Column, type RowAction } from "../parts/list.tsx";
 import { Mark } from "../parts/mark.tsx";
 import { Spark } from "../parts/spark.tsx";
-import { toast } from "../parts/toast.tsx";
-
-const Traits = later(details, (m) => m.ListedTraits, true);
 
 const COLUMNS: Column<Service>[] = [
   { id: "state", title: "", width: "16px", cell: (s) => <Mark kind={store.summary(s.ID).kind} />, sort: (s) => SEVERITY.indexOf(store.summary(s.ID).kind) },
-  { id: "name", title: "Name", width: "minmax(11rem, 2fr)", cell: (s) => <b>{s.Name}</b>, sort: (s) => s.Name },
-  { id: "replicas", title: "Replicas", width: "5.5rem", right: true, first: -1, cell: (s) => <Replicas summary={store.summary(s.ID)} />, sort: (s) => store.summary(s.ID).target },
-  { id: "condition", title: "State", width: "minmax(14rem, 5fr)", cell: (s) => <Condition service={s} />, sort: (s) => trouble(store.summary(s.ID)) || "~" },
-  { id: "updated", title: "Last update", width: "7.5rem", first: -1, drop: 2, cell: (s) => <Ago time={s.Updated} />, sort: (s) => s.Updated ?? 0 },
+  { id: "name", title: "Name", width: "minmax(10rem, 2.5fr)", cell: (s) => <b>{s.Name}</b>, sort: (s) => s.Name },
+  { id: "replicas", title: "Replicas", width: "4.5rem", right: true, first: -1, cell: (s) => <Replicas summary={store.summary(s.ID)} />, sort: (s) => store.summary(s.ID).target },
+  { id: "condition", title: "State", width: "minmax(14rem, 7fr)", cell: (s) => <Condition service={s} />, sort: (s) => trouble(store.summary(s.ID)) || "~" },
+  { id: "updated", title: "Last update", width: "6rem", first: -1, drop: 2, cell: (s) => <Ago time={s.Updated} />, sort: (s) => s.Updated ?? 0 },
   { id: "image", title: "Image", width: "minmax(9rem, 2fr)", drop: 4, cell: (s) => <span class="soft">{s.Image}</span>, sort: (s) => s.Image ?? "" },
   { id: "ports", title: "Ports", width: "minmax(6rem, 1fr)", drop: 5, cell: (s) => (s.Ports ?? []).map((p) => p.replace("/tcp", "")).join(", "), sort: (s) => s.Ports?.[0] ?? "" },
   { id: "cpu", title: "CPU", width: "7.5rem", right: true, first: -1, drop: 3, cell: (s) => <Cpu id={s.ID} />, sort: (s) => store.usage(s.ID)?.[0] ?? -1 },
-  { id: "memory", title: "Memory", width: "5.5rem", right: true, first: -1, drop: 3, cell: (s) => <Memory id={s.ID} />, sort: (s) => store.usage(s.ID)?.[1] ?? -1 },
+  { id: "memory", title: "Memory", width: "4.5rem", right: true, first: -1, drop: 3, cell: (s) => <Memory id={s.ID} />, sort: (s) => store.usage(s.ID)?.[1] ?? -1 },
 ];
 
 const ACTIONS: RowAction<Service>[] = [
@@ -40,13 +37,6 @@ const VIEWS: RowAction<Service>[] = [
   { key: "l", label: "logs", run: (s) => go(`${href("services", s.Name)}?tab=logs`) },
   { key: "w", label: "why", run: (s) => go(`${href("services", s.Name)}?tab=why`) },
 ];
-
-/** Opens a shell in the first task that runs. */
-export function shell(service: Service): void {
-  const task = [...store.tasksOf(service.ID).values()].find((t) => t.State === "running" && wanted(t));
-  if (task) openTerminal(task.ID);
-  else toast(`No task of ${service.Name} runs at present.`);
-}
 
 /** `rows` are all services, unless a stack shows its own. */
 export function Services({ rows = store.Services }: { rows?: ReadonlyMap<string, Service> }) {
@@ -86,7 +76,7 @@ function Condition({ service }: { service: Service }) {
   const s = store.summary(service.ID);
   const reason = trouble(s);
   if (s.update) return <News service={service} />;
-  return reason ? <span class={s.kind} title={reason}>{reason}</span> : <Traits id={service.ID} />;
+  return reason ? <span class={s.kind} title={reason}>{reason}</span> : <ListedTraits id={service.ID} />;
 }
 
 /** The progress of an update. */
@@ -107,7 +97,7 @@ function Small({ service }: { service: Service }) {
   return (
     <>
       <span class="line1"><Mark kind={s.kind} /><b>{service.Name}</b><Replicas summary={s} /></span>
-      <span class="line2">{s.update ? <News service={service} /> : bad(s.kind) ? <span class={s.kind}>{trouble(s)}</span> : <Traits id={service.ID} fallback={service.Image} />}</span>
+      <span class="line2">{s.update ? <News service={service} /> : bad(s.kind) ? <span class={s.kind}>{trouble(s)}</span> : <ListedTraits id={service.ID} fallback={service.Image} />}</span>
     </>
   );
 }

@@ -85,10 +85,12 @@ function kindOf(c: Container): Kind {
   return c.State === "dead" || (c.State === "exited" && !/\((0|137|143)\)/.test(c.Status)) ? "failed" : "off";
 }
 
+const imageOf = (c: Container) => (c.Image.startsWith("sha256:") ? short(c.Image) : c.Image.replace(/@sha256:.*/, ""));
+
 const CONTAINERS: Column<Container>[] = [
   { id: "state", title: "", width: "16px", cell: (c) => <Mark kind={kindOf(c)} label={c.State} />, sort: (c) => c.State },
   { id: "name", title: "Name", width: "minmax(9rem, 2fr)", cell: (c) => <Name container={c} />, sort: nameOf },
-  { id: "image", title: "Image", width: "minmax(8rem, 2fr)", cell: (c) => <span class="soft">{c.Image.replace(/@sha256:.*/, "")}</span>, sort: (c) => c.Image },
+  { id: "image", title: "Image", width: "minmax(8rem, 2fr)", cell: (c) => <span class="soft">{imageOf(c)}</span>, sort: (c) => c.Image },
   { id: "status", title: "State", width: "minmax(9rem, 2fr)", cell: (c) => c.Status, sort: (c) => c.Status },
   { id: "ports", title: "Ports", width: "minmax(6rem, 1fr)", drop: 3, cell: portsOf, sort: portsOf },
   { id: "id", title: "ID", width: "7.5rem", drop: 5, cell: (c) => <code class="faint">{short(c.Id)}</code> },
@@ -164,7 +166,7 @@ export function ThisHost() {
             <List
               name="containers" rows={containers.rows ?? NO_CONTAINERS} version={containers.version} columns={CONTAINERS} sort="name" urgent={(c) => kindOf(c) === "failed"} actions={change ? CONTAINER_ACTIONS : []}
               fields={(c) => ({ name: nameOf(c), image: c.Image, state: c.State, port: portsOf(c) })} hint="Filter: name, state:running"
-              small={(c) => <><span class="line1"><Mark kind={kindOf(c)} label={c.State} /><b>{nameOf(c)}</b></span><span class="line2">{c.Status} · {c.Image}</span></>}
+              small={(c) => <><span class="line1"><Mark kind={kindOf(c)} label={c.State} /><b>{nameOf(c).replace(/\.[a-z0-9]{25}$/, "")}</b></span><span class="line2">{c.Status} · {imageOf(c)}</span></>}
               empty={<><h1>No containers yet</h1><p>Start one with:</p><Copy text="docker run --detach --publish 8080:80 nginx" /></>}
             />
           )) },

@@ -1,4 +1,4 @@
-// A service spec as readable facts, and the differences between two specs. Pure functions.
+// A service spec as readable facts. Pure functions.
 //
 // Facts have default values filled in, so a spec of Docker's client and the same spec of a Compose file do not differ. Fields that this file
 // does not know are listed by their path: nothing that a user has set is hidden.
@@ -10,15 +10,6 @@ export interface Fact {
   group: string;
   name: string;
   value: string;
-}
-
-export interface Change {
-  group: string;
-  name: string;
-  /** Empty if the fact is new. */
-  old: string;
-  /** Empty if the fact is gone. */
-  new: string;
 }
 
 const SECOND = 1e9;
@@ -223,18 +214,4 @@ function others(r: Reader, value: unknown, path: string): void {
     return;
   }
   for (const [name, inner] of Object.entries(value)) others(r, inner, path ? `${path}.${name}` : name);
-}
-
-/** Differences between two specs, in the order of the facts. */
-export function changes(old: readonly Fact[], next: readonly Fact[]): Change[] {
-  const key = (f: Fact) => `${f.group}\0${f.name}`;
-  const before = new Map(old.map((f) => [key(f), f]));
-  const after = new Set(next.map(key));
-  const out: Change[] = [];
-  for (const fact of next) {
-    const was = before.get(key(fact))?.value ?? "";
-    if (was !== fact.value) out.push({ group: fact.group, name: fact.name, old: was, new: fact.value });
-  }
-  for (const fact of old) if (!after.has(key(fact))) out.push({ group: fact.group, name: fact.name, old: fact.value, new: "" });
-  return out;
 }

@@ -2,18 +2,14 @@
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { useStore } from "../core/draw.ts";
 import type { Service } from "../core/rows.ts";
-import { store } from "../core/store.ts";
 import type { Inspected } from "../actions/spec.ts";
 import { inspect } from "../actions/update.ts";
 import { docker } from "../actions/command.ts";
 import { Ago } from "../parts/ago.tsx";
 import { Copy } from "../parts/copy.tsx";
-import { Changes } from "./changes.tsx";
-import { changes, facts, type Fact } from "./facts.ts";
-
-export function networkName(id: string): string {
-  return store.Networks.get(id)?.Name ?? id;
-}
+import { Changes, NAMES, networkName } from "./changes.tsx";
+import { differences } from "./differences.ts";
+import { facts, type Fact } from "./facts.ts";
 
 export function Spec({ service }: { service: Service }) {
   useStore("Services");
@@ -28,15 +24,14 @@ export function Spec({ service }: { service: Service }) {
     return () => abort.abort();
   }, [service.ID, service.Version]);
   const now = useMemo(() => facts(found?.Spec ?? {}, networkName), [found]);
-  const before = useMemo(() => found?.PreviousSpec && facts(found.PreviousSpec, networkName), [found]);
   if (error) return <div class="d-page"><p class="error" role="alert">{error}</p></div>;
   if (!found) return <div class="d-page" aria-busy="true" />;
   return (
     <div class="d-page">
-      {before && (
+      {found.PreviousSpec && (
         <section class="d-card">
           <h2>Last change <span class="faint d-plain"><Ago time={found.UpdatedAt} /></span></h2>
-          <Changes list={changes(before, now)} none="The last update changed no setting: it only replaced the tasks." />
+          <Changes list={differences(found.PreviousSpec, found.Spec, NAMES)} none="The last update changed no setting: it only replaced the tasks." />
         </section>
       )}
       <Facts list={now} />

@@ -27,7 +27,7 @@ type Failures = ReturnType<typeof failuresBefore>;
 function columns(service: Service, old: ReadonlySet<string>, failures: Failures, shell: boolean): Column<Task>[] {
   const usage = (t: Task) => store.taskLoad.get(t.ID);
   return [
-    { id: "slot", title: "Task", width: "minmax(9rem, 1fr)", cell: (t) => <><Mark kind={kind(t)} /> <b class={old.has(t.ID) ? "faint" : ""}>{taskName(t, service, node(t))}</b></>,
+    { id: "slot", title: "Task", width: "minmax(9rem, 2.5fr)", cell: (t) => <><Mark kind={kind(t)} /> <b class={old.has(t.ID) ? "faint" : ""}>{taskName(t, service, node(t))}</b></>,
       sort: (t) => (old.has(t.ID) ? 1e12 - (t.Since ?? 0) : (t.Slot ?? 0)) },
     { id: "state", title: "State", width: "5rem", cell: (t) => <span class={kind(t)}>{word(t)}</span>, sort: word },
     { id: "node", title: "Node", width: "minmax(6rem, 1fr)", cell: (t) => <NodeLink task={t} />, sort: (t) => node(t)?.Name ?? "" },

@@ -31,11 +31,14 @@ export function Traits({ service, fallback }: { service: FullService | undefined
   const backups = Object.values(service.Backup?.Volumes ?? {}).map((backup) => ({ ...backupState(backup, now()), of: "backup:" }));
   const standbys = (service.Standbys ?? []).map((standby) => ({ ...standbyState(standby, nodeName, now()), of: "standby" }));
   const worst = [backups, standbys].flatMap((all) => all.find((state) => state.kind !== "running") ?? all[0] ?? []);
+  const note = (state: (typeof worst)[number]) => <span class={state.kind === "running" ? undefined : state.kind}>{state.of} {state.text.replace(" is up to date", "")}</span>;
+  // A list may have no room for the last ones.
   const parts = [
+    ...worst.filter((state) => state.kind !== "running").map(note),
     ...hosts.slice(0, MAX_HOSTS).map((host) => <HostLink address={host} />),
     ...(hosts.length > MAX_HOSTS ? [<a href={href("hosts")}>{hosts.length - MAX_HOSTS} more</a>] : []),
     ...traits(service, now()),
-    ...worst.map((state) => <span class={state.kind === "running" ? undefined : state.kind}>{state.of} {state.text}</span>),
+    ...worst.filter((state) => state.kind === "running").map(note),
   ];
   if (parts.length === 0) return <>{fallback}</>;
   return <span class="soft">{parts.map((part, i) => <span key={i}>{i > 0 && " · "}{part}</span>)}</span>;

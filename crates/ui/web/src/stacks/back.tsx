@@ -6,7 +6,7 @@ import { setParams } from "../core/url.ts";
 import { skep } from "../actions/command.ts";
 import { confirmAction } from "../parts/dialog.tsx";
 import { toast } from "../parts/toast.tsx";
-import { networkName } from "../service/spec.tsx";
+import { NAMES } from "../service/changes.tsx";
 import { Differences, present, specs } from "./deploys.tsx";
 import { compareStates, moment, stateAt, type Deploy, type State } from "./history.ts";
 
@@ -30,7 +30,7 @@ export async function goBack(stack: string, deploy: Deploy, history: readonly De
   const removed = plan.Remove;
   const work = [...removed, ...plan.Services.filter((s) => s.Change !== "keep").map((s) => s.Name)];
   if (work.length === 0) return toast([`No service of ${stack} would change.`, ...plan.Warnings].join(" "));
-  const list = compareStates(now, stateAt(history, deploy.ID, now), networkName).filter((d) => work.includes(d.name));
+  const list = compareStates(now, stateAt(history, deploy.ID, now), NAMES).filter((d) => work.includes(d.name));
   const isRisky = removed.length + plan.Questions.length > 0;
   confirmAction({
     title: `Return ${stack} to the deploy of ${moment(deploy.Time)}?`,

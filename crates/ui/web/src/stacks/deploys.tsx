@@ -9,8 +9,7 @@ import { param, setParams } from "../core/url.ts";
 import type { Inspected } from "../actions/spec.ts";
 import { Ago } from "../parts/ago.tsx";
 import { Pending, Stale } from "../parts/pending.tsx";
-import { Changes } from "../service/changes.tsx";
-import { networkName } from "../service/spec.tsx";
+import { Changes, NAMES } from "../service/changes.tsx";
 import { goBack } from "./back.tsx";
 import { compareStates, describe, hasFailed, moment, ownName, stateAt, type Deploy, type Difference, type State } from "./history.ts";
 import type { Rollout } from "./steps.ts";
@@ -80,10 +79,10 @@ function Deploys({ stack, history, now }: { stack: string; history: Deploy[]; no
   const differences = useMemo(() => {
     if (!chosen) return [];
     const own = stateAt(history, chosen.ID, now, true);
-    if (other === "now") return compareStates(own, now, networkName);
+    if (other === "now") return compareStates(own, now, NAMES);
     const base = other ? stateAt(history, other, now) : new Map();
     // From the older to the newer one, in whichever order they were chosen.
-    return history.findIndex((d) => d.ID === other) < position && other ? compareStates(own, base, networkName) : compareStates(base, own, networkName);
+    return history.findIndex((d) => d.ID === other) < position && other ? compareStates(own, base, NAMES) : compareStates(base, own, NAMES);
   }, [history, now, chosen, other]);
   if (!chosen) return null;
   return (
@@ -92,8 +91,9 @@ function Deploys({ stack, history, now }: { stack: string; history: Deploy[]; no
         {history.map((d, i) => (
           <li key={d.ID}>
             <button type="button" aria-pressed={d === chosen} onClick={() => setParams({ deploy: d.ID, with: "" })}>
-              <span class="soft"><Ago time={d.Time} />{i === 0 && " · latest"}{hasFailed(d) && <> · <span class="failed">failed</span></>}</span>
+              <span class="soft">{d.Number && `version ${d.Number} · `}<Ago time={d.Time} />{d.Author && ` by ${d.Author}`}{i === 0 && " · latest"}{hasFailed(d) && <> · <span class="failed">failed</span></>}</span>
               <span>{describe(stack, history, d).slice(0, 6).join(", ")}</span>
+              {d.Commit && <span class="faint">commit {d.Commit}</span>}
             </button>
           </li>
         ))}

@@ -2,12 +2,15 @@
 import { count, moment as exact, seconds } from "../core/format.ts";
 import type { Json } from "../actions/spec.ts";
 import { image, shortImage } from "../actions/spec.ts";
-import { changes, facts, type Change } from "../service/facts.ts";
+import { differences, type Change, type Names } from "../service/differences.ts";
 
 /** An entry of `GET /skep/v1/stacks/NAME/history`, which lists the newest first. */
 export interface Deploy {
   Time: string;
   ID: string;
+  Number?: number;
+  Author?: string;
+  Commit?: string;
   /** Empty unless the managers have carried it out. */
   State?: string;
   /** `Reverted` marks a spec that was tried and taken back, and `Inherited` one from a deploy that is no longer listed. */
@@ -44,15 +47,15 @@ export function stateAt(history: readonly Deploy[], id: string, now: State, trie
 }
 
 /** What changes from one state to another, by service. */
-export function compareStates(old: State, next: State, network?: (id: string) => string): Difference[] {
+export function compareStates(old: State, next: State, names?: Names): Difference[] {
   const out: Difference[] = [];
   for (const name of [...new Set([...old.keys(), ...next.keys()])].sort()) {
     const [a, b] = [old.get(name), next.get(name)];
     const both = old.has(name) && next.has(name);
-    if (!old.has(name)) out.push({ name, kind: b ? "created" : "unknown", changes: b ? changes([], facts(b, network)) : [] });
+    if (!old.has(name)) out.push({ name, kind: b ? "created" : "unknown", changes: b ? differences(undefined, b, names) : [] });
     else if (!next.has(name)) out.push({ name, kind: "removed", changes: [] });
     else if (both && a && b) {
-      const found = changes(facts(a, network), facts(b, network));
+      const found = differences(a, b, names);
       if (found.length > 0) out.push({ name, kind: "updated", changes: found });
     } else if (both && a !== b) out.push({ name, kind: "unknown", changes: [] });
   }
@@ -79,10 +82,11 @@ export function describe(stack: string, history: readonly Deploy[], deploy: Depl
     const before = older.map((d) => d.Services.find((o) => o.Name === s.Name && !o.Reverted)).find(Boolean)?.Spec;
     if (!before) return name;
     if (image(before) !== image(s.Spec) && tag(before) !== tag(s.Spec)) return `${name} ${tag(before)} → ${tag(s.Spec)}`;
-    const found = changes(facts(before), facts(s.Spec));
+    const found = differences(before, s.Spec);
     const [only] = found;
     if (!only) return `${name} restarted`;
-    return found.length > 1 || !only.old || !only.new ? `${name}: ${count(found.length, "setting")}` : `${name} ${only.old} → ${only.new} ${only.name}`;
+    if (found.length > 1) return `${name}: ${count(found.length, "setting")}`;
+    return only.name === "deploy.replicas" ? `${name} ${only.old} → ${only.new} replicas` : `${name}: ${only.name}`;
   });
 }
 

@@ -10,7 +10,7 @@ import { Ago } from "../parts/ago.tsx";
 import { confirmAction } from "../parts/dialog.tsx";
 import { Mark } from "../parts/mark.tsx";
 import { findService } from "../service/screen.tsx";
-import { networkName } from "../service/spec.tsx";
+import { NAMES } from "../service/changes.tsx";
 import { LastLines } from "../service/trouble.tsx";
 import { goBack } from "./back.tsx";
 import { deployPath, Differences, type Past } from "./deploys.tsx";
@@ -39,7 +39,7 @@ export function RolloutTab({ stack, rollout, past: { history, now } }: { stack: 
   const good = earlier.find((d) => !hasFailed(d));
   const differences = useMemo(() => {
     if (!history.some((d) => d.ID === ID)) return [];
-    return compareStates(earlier[0] ? stateAt(history, earlier[0].ID, now) : new Map(), stateAt(history, ID, now, true), networkName);
+    return compareStates(earlier[0] ? stateAt(history, earlier[0].ID, now) : new Map(), stateAt(history, ID, now, true), NAMES);
   }, [history, now, ID]);
   return (
     <div class="d-page">

@@ -12,8 +12,25 @@ export interface VolumeRecord {
   NodeID: string;
   Services: string[];
   Constraints?: string[];
-  Copies?: { NodeID: string }[];
+  Copies?: { NodeID: string; IsDirectory?: boolean }[];
+  /** For a directory of a host that is a volume: its path on the holder, or else on the node to which it can move back. */
+  Directory?: string;
+  /** The holder has other files than the recorded ones, or none. */
+  Missing?: boolean;
 }
+
+/** Response of `GET /skep/v1/recovery`. */
+export interface Protection {
+  IsProtected?: boolean;
+  Target?: string | null;
+  /** Time of the latest backup of the stacks: their versions, secrets, configs and images. */
+  Time?: string | null;
+  Error?: string | null;
+  IsRehearsal?: boolean;
+}
+
+/** Users know a directory by its path, not by the name of its volume. The end of a path tells it from others. */
+export const volumeTitle = (volume: VolumeRecord) => volume.Directory?.replace(/^.{12,}((\/[^/]+){2})$/, "…$1") ?? volume.Name;
 
 export interface State {
   kind: Kind;
@@ -97,6 +114,7 @@ function condition(record: VolumeRecord, backup: Backup | undefined, standby: St
   if (record.Services.length === 0) return { kind: "off", text: "no service uses it" };
   const holder = nodes.get(record.NodeID);
   if (record.NodeID && holder?.State !== "ready") return { kind: "lost", text: holder ? `its node ${holder.Name} is ${holder.State}` : "its node was removed" };
+  if (record.Missing) return { kind: "failed", text: `its files are missing on ${holder?.Name}` };
   const saved = backupState(backup, now);
   const copy = standby && standbyState(standby, (id) => nodes.get(id)?.Name ?? "a removed node", now);
   const states = [{ kind: saved.kind, text: backup ? `backup: ${saved.text}` : "no backup" }, ...(copy ? [{ kind: copy.kind, text: `the standby ${copy.text}` }] : [])];

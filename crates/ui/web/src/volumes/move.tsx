@@ -12,12 +12,13 @@ import { movePath, Progress, useFollower } from "./follow.tsx";
 import { targets } from "./leaving.ts";
 import { step, type Volume } from "./model.ts";
 
-export function moveVolume(volume: Volume): void {
-  openDialog(`Move ${volume.Name}`, (close) => <MoveDialog volume={volume} close={close} />);
+/** `node` is chosen in advance. */
+export function moveVolume(volume: Volume, node = ""): void {
+  openDialog(`Move ${volume.Name}`, (close) => <MoveDialog volume={volume} node={node} close={close} />);
 }
 
-function MoveDialog({ volume, close }: { volume: Volume; close: () => void }) {
-  const [to, setTo] = useState("");
+function MoveDialog({ volume, node, close }: { volume: Volume; node: string; close: () => void }) {
+  const [to, setTo] = useState(node);
   const [flags, setFlags] = useState<Flag[]>([]);
   const [refusal, setRefusal] = useState("");
   const { move, follow } = useFollower(`The managers continue the move of ${volume.Name}.`);

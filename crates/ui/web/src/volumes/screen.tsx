@@ -3,7 +3,6 @@ import { useMemo } from "preact/hooks";
 import { now } from "../core/clock.ts";
 import { useStore } from "../core/draw.ts";
 import { bytes, duration, moment, seconds } from "../core/format.ts";
-import { usePolled, type Polled } from "../core/polled.ts";
 import { isAdmin, mayChange } from "../core/session.ts";
 import { store } from "../core/store.ts";
 import { bad, SEVERITY } from "../core/summary.ts";
@@ -13,23 +12,14 @@ import { List, type Column, type RowAction } from "../parts/list.tsx";
 import { Mark } from "../parts/mark.tsx";
 import { Pending, Stale } from "../parts/pending.tsx";
 import { Facts, Title } from "../parts/title.tsx";
-import { nodeName, useServices } from "../service/traits.tsx";
+import { nodeName } from "../service/traits.tsx";
 import { backUp, checkBackups } from "./backup.tsx";
 import { Progress } from "./follow.tsx";
-import { backupState, checkState, recordsOf, standbyState, step, volumesOf, type State, type Volume, type VolumeRecord } from "./model.ts";
+import { backupState, checkState, standbyState, step, volumeTitle, type State, type Volume } from "./model.ts";
 import { moveVolume } from "./move.tsx";
+import { ProtectionNotice } from "./protect.tsx";
 import { restoreVolume } from "./restore.tsx";
-
-export function useVolumes(): Polled<Volume[]> {
-  const version = useStore("Nodes");
-  const services = useServices();
-  const records = usePolled<VolumeRecord[]>(isAdmin() ? "/skep/v1/swarm-volumes" : undefined);
-  const value = useMemo(() => {
-    const known = isAdmin() ? records.value : services.value && recordsOf(services.value);
-    return known && services.value && volumesOf(known, services.value, store.Nodes, now());
-  }, [services.value, records.value, version]);
-  return { value, error: records.error ?? services.error ?? "" };
-}
+import { useVolumes } from "./rows.ts";
 
 const holder = (v: Volume) => (v.NodeID ? nodeName(v.NodeID) : "");
 const canMove = (v: Volume) => v.Services.length > 0 && !v.move;
@@ -43,13 +33,13 @@ const Standby = ({ volume: v }: { volume: Volume }) => (v.standby ? <Words state
 const Users = ({ volume: v }: { volume: Volume }) => (
   v.Services.length > 0 ? <>{v.Services.map((name, i) => <span key={name}>{i > 0 && ", "}<a href={href("services", name)}>{name}</a></span>)}</> : <span class="faint">no service</span>
 );
-const Holder = ({ volume: v }: { volume: Volume }) => (v.move ? <Words state={{ kind: "starting", text: step(v.move, nodeName) }} /> : v.kind === "lost" ? <Words state={v} /> : <>{holder(v)}</>);
+const Holder = ({ volume: v }: { volume: Volume }) => (v.move ? <Words state={{ kind: "starting", text: step(v.move, nodeName) }} /> : v.kind === "lost" || v.Missing ? <Words state={v} /> : <>{holder(v)}</>);
 
 const COLUMNS: Column<Volume>[] = [
   { id: "state", title: "", width: "16px", cell: (v) => <Mark kind={v.kind} label={stateWord(v)} />, sort: (v) => SEVERITY.indexOf(v.kind) },
-  { id: "name", title: "Name", width: "minmax(9rem, 2fr)", cell: (v) => <b>{v.Name}</b>, sort: (v) => v.Name },
-  { id: "node", title: "Node", width: "minmax(7rem, 2fr)", cell: (v) => <Holder volume={v} />, sort: holder },
-  { id: "services", title: "Used by", width: "minmax(8rem, 2fr)", drop: 1, cell: (v) => <Users volume={v} />, sort: (v) => v.Services.join() },
+  { id: "name", title: "Name", width: "minmax(9rem, 3fr)", cell: (v) => <b title={v.Directory}>{volumeTitle(v)}</b>, sort: volumeTitle },
+  { id: "node", title: "Node", width: "minmax(7rem, 1.5fr)", cell: (v) => <Holder volume={v} />, sort: holder },
+  { id: "services", title: "Used by", width: "minmax(8rem, 1.5fr)", drop: 1, cell: (v) => <Users volume={v} />, sort: (v) => v.Services.join() },
   { id: "backup", title: "Last verified backup", width: "minmax(10rem, 3fr)", cell: (v) => <Saved volume={v} />, sort: (v) => seconds(v.backup?.Last?.Time) },
   { id: "standby", title: "Standby", width: "minmax(10rem, 3fr)", drop: 2, cell: (v) => <Standby volume={v} /> },
 ];
@@ -67,11 +57,12 @@ export function Volumes() {
   return (
     <>
       <Stale error={error} />
+      <ProtectionNotice />
       <List
         name="volumes" rows={rows} version={0} columns={COLUMNS} sort="name" urgent={(v) => bad(v.kind)} actions={mayChange() ? ACTIONS : []}
-        href={(v) => href("volumes", v.Name)} label={(v) => v.Name} hint="Filter: name, node:m1, state:bad"
-        fields={(v) => ({ name: v.Name, node: holder(v), service: v.Services, state: bad(v.kind) ? "bad" : "ok" })}
-        small={(v) => <><span class="line1"><Mark kind={v.kind} label={stateWord(v)} /><b>{v.Name}</b>{holder(v)}</span><span class="line2">{v.text ? <Words state={v} /> : <>backup <Saved volume={v} /></>}</span></>}
+        href={(v) => href("volumes", v.Name)} label={volumeTitle} hint="Filter: name, node:m1, state:bad"
+        fields={(v) => ({ name: [v.Name, v.Directory ?? ""], node: holder(v), service: v.Services, state: bad(v.kind) ? "bad" : "ok" })}
+        small={(v) => <><span class="line1"><Mark kind={v.kind} label={stateWord(v)} /><b>{volumeTitle(v)}</b>{holder(v)}</span><span class="line2">{v.text ? <Words state={v} /> : <>backup <Saved volume={v} /></>}</span></>}
         empty={<><h2>No volumes yet</h2><p>The managers record a volume when a task mounts it:</p><Copy text="skep service create --name db --mount src=data,dst=/data IMAGE" /></>}
       />
     </>
@@ -85,16 +76,18 @@ export function VolumeScreen({ name }: { name: string }) {
   const volume = value.find((v) => v.Name === name);
   if (!volume) return <div class="empty"><h1>There is no volume {name}</h1><p><a href={href("volumes")}>All volumes</a></p></div>;
   const { backup, standby, nextBackup } = volume;
+  const home = volume.Copies?.find((copy) => copy.IsDirectory)?.NodeID;
   return (
     <>
       <Stale error={error} />
-      <Title kind={volume.kind} state={stateWord(volume)} name={name} note={volume.text}>
+      <Title kind={volume.kind} state={stateWord(volume)} name={volumeTitle(volume)} note={volume.text}>
         {isAdmin() && (
           <fieldset class="buttons d-below" disabled={!mayChange()} aria-label="Actions">
             <button type="button" disabled={!canBackUp(volume)} onClick={() => backUp(volume)}>Back up…</button>
             <button type="button" disabled={!volume.schedule} onClick={() => checkBackups(volume)}>Check…</button>
             <button type="button" disabled={!canRestore(volume)} onClick={() => restoreVolume(volume)}>Restore…</button>
             <button type="button" disabled={!canMove(volume)} onClick={() => moveVolume(volume)}>Move…</button>
+            {home && <button type="button" disabled={!canMove(volume) || store.Nodes.get(home)?.State !== "ready"} onClick={() => moveVolume(volume, home)}>Move back…</button>}
           </fieldset>
         )}
       </Title>
@@ -102,6 +95,8 @@ export function VolumeScreen({ name }: { name: string }) {
         <Progress move={volume.move} />
         <Facts
           facts={[
+            ["Directory", volume.Directory],
+            ["Volume", volume.Directory && name],
             ["Node", holder(volume)],
             ["Used by", <Users volume={volume} />],
             ["Last verified backup", volume.Services.length > 0 && <><Saved volume={volume} />{backup?.Last && backup.StartedAt && "; one is being made"}</>],
@@ -113,11 +108,12 @@ export function VolumeScreen({ name }: { name: string }) {
             ["Other copies", volume.Copies?.map((copy) => nodeName(copy.NodeID)).join(", ")],
           ]}
         />
+        {home && <p class="waiting">The current files are on {holder(volume)}, in the data root of Skep. The directory {volume.Directory} on {nodeName(home)} gets them when the volume moves back.</p>}
         {backup?.Failure && <p class="error">The backup of {moment(seconds(backup.Failure.Time))} failed: {backup.Failure.Error}</p>}
         {backup?.Warning && <p class="waiting">Warning of the last backup: {backup.Warning}</p>}
         {standby?.Error && <p class="error">Standby: {standby.Error}</p>}
         {volume.isDump && <p class="soft">The backups contain the output of a command instead of the files, so the page cannot restore them.</p>}
-        {!backup && volume.Services.length > 0 && <p class="soft">For scheduled backups, give its service the labels <code>skep.backup</code>, <code>skep.backup.to</code> and <code>skep.backup.secret</code>.</p>}
+        {!backup && volume.Services.length > 0 && <p class="soft">For scheduled backups, run <code>skep protect --to TARGET</code> if <code>skep up</code> has deployed its service. Give other services the labels <code>skep.backup</code>, <code>skep.backup.to</code> and <code>skep.backup.secret</code>.</p>}
       </div>
     </>
   );

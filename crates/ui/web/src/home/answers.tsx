@@ -4,11 +4,12 @@ import { useStore, useThrottled } from "../core/draw.ts";
 import { count } from "../core/format.ts";
 import { usePolled } from "../core/polled.ts";
 import { store } from "../core/store.ts";
-import { bad, SEVERITY, type Kind } from "../core/summary.ts";
+import { SEVERITY, type Kind } from "../core/summary.ts";
 import { href } from "../core/url.ts";
-import { hostHref, useHosts } from "../hosts/screen.tsx";
+import { hostHref, useHosts } from "../hosts/rows.ts";
 import { Mark } from "../parts/mark.tsx";
-import { useVolumes } from "../volumes/screen.tsx";
+import { useProtection, useVolumes } from "../volumes/rows.ts";
+import { risks } from "./model.ts";
 
 /** Findings below an answer. The link of the answer leads to all of them. */
 const MAX_FINDINGS = 2;
@@ -40,7 +41,7 @@ function Card({ question, error, answer }: { question: string; error: string | u
     content = (
       <>
         <p><Mark kind={answer.kind} label="" /> <a href={answer.link}><b>{answer.text}</b></a></p>
-        {answer.findings?.slice(0, MAX_FINDINGS).map((f, i) => <p key={i} class="soft finding" title={f.text}><a href={f.link}>{f.name}</a>: {f.text}</p>)}
+        {answer.findings?.slice(0, MAX_FINDINGS).map((f, i) => <p key={i} class="soft finding"><a href={f.link}>{f.name}</a>: {f.text}</p>)}
       </>
     );
   }
@@ -68,17 +69,25 @@ function Reachable() {
 
 function Safe() {
   const { value, error } = useVolumes();
+  const protection = useProtection();
   const used = (value ?? []).filter((v) => v.Services.length > 0);
-  const unsafe = used.filter((v) => bad(v.kind)).sort((a, b) => SEVERITY.indexOf(a.kind) - SEVERITY.indexOf(b.kind));
+  const found = risks(used, store.Services.values());
+  const volumes = found.filter((risk) => risk.volume).length;
+  const paths = found.length - volumes;
+  const failure = protection.value?.Error;
   const all = count(used.length, "volume");
-  const good = used.length > 0 ? `Yes: ${all} with a current backup` : "No volume of the swarm is in use";
+  const parts = [volumes > 0 && `${volumes} of ${all}`, paths > 0 && count(paths, "bind mount")].filter(Boolean);
+  let text = used.length > 0 ? `Yes: ${all} with a current backup` : "No volume of the swarm is in use";
+  if (failure) text = "No: the backup of the stacks has failed";
+  if (found.length > 0) text = `No: ${parts.join(" and ")} ${found.length === 1 ? "needs" : "need"} attention`;
   const answer: Answer = {
-    kind: unsafe[0]?.kind ?? (used.length > 0 ? "running" : "off"),
-    text: unsafe.length > 0 ? `No: ${unsafe.length} of ${all} ${unsafe.length === 1 ? "needs" : "need"} attention` : good,
+    kind: failure ? "failed" : (found[0]?.kind ?? (used.length > 0 ? "running" : "off")),
+    text,
     link: href("volumes"),
-    findings: unsafe.map((v) => ({ name: v.Name, link: href("volumes", v.Name), text: v.text })),
+    // The applications below name their own volumes.
+    findings: failure ? [{ name: "Backup of the stacks", link: href("volumes"), text: failure }] : [],
   };
-  return <Card question="Is the data safe?" error={error} answer={value && answer} />;
+  return <Card question="Is the data safe?" error={error || protection.error} answer={value && protection.value && answer} />;
 }
 
 function Needed() {
