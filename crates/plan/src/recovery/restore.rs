@@ -13,6 +13,7 @@ use skep_types::recovery::{
 };
 use skep_types::spec::{Labels, MountKind, ServiceSpec};
 use skep_types::stack_plan::StackService;
+use skep_types::stamp::VolumeFiles;
 use skep_types::stored_backup::StoredBackup;
 use skep_types::{NodeId, OriginId};
 
@@ -35,7 +36,7 @@ pub fn plan(
         return Err(format!("the backup has no stack {name}, only: {}. For an earlier backup, add --at", all.join(", ")));
     }
     if let Some(name) = request.volume_origins.keys().find(|name| !saved.volumes.contains_key(*name)) {
-        return Err(format!("--origin names {name}, which is no volume in the backup: correct the name"));
+        return Err(format!("--origin names {name}, which is not a volume in the backup: correct the name"));
     }
     let stacks: Vec<(&String, &SavedStack)> =
         saved.stacks.iter().filter(|(name, _)| request.stacks.is_empty() || request.stacks.contains(*name)).collect();
@@ -145,11 +146,11 @@ impl Planner<'_> {
         let store = self.store;
         let Some(saved) = self.saved.volumes.get(name) else { return Ok(()) };
         let has_backups = matches!(saved.backups, VolumeBackups::OfSwarm | VolumeBackups::Own { .. });
-        let is_restored = |origin: OriginId| saved.origin.is_none_or(|own| own.is_related(origin));
-        let related =
-            store.nodes_with_volume(name).find(|(_, volume)| volume.files.is_some_and(|files| is_restored(files.stamp.origin)));
+        // The origin is missing if the stacks were saved before the node had reported the new volume.
+        let is_restored =
+            |files: VolumeFiles| saved.origin.map_or(files.installed.is_some(), |own| own.is_related(files.stamp.origin));
         // A backup can be empty.
-        if let Some((node, _)) = related.filter(|_node| saved.origin.is_some()) {
+        if let Some((node, _)) = store.nodes_with_volume(name).find(|(_, volume)| volume.files.is_some_and(is_restored)) {
             // They may be the newest files, from a disk that has survived, or those of an earlier rehearsal.
             let state = super::state(store);
             if (state.rehearses.is_none() || state.is_trial) && volume::users(store, name).is_empty() {

@@ -172,6 +172,25 @@ fn other_files_are_never_taken_for_the_backup() {
 }
 
 #[test]
+fn empty_volume_without_a_saved_origin_counts_once_it_is_restored() {
+    let mut old = swarm(7, 1);
+    add(&mut old, "db", Some(NodeId(7)), Vec::new());
+    let mut saved = save(&old);
+    saved.volumes.get_mut("db").unwrap().origin = None;
+    let is_missing = |installed| {
+        let files = Some(VolumeFiles { stamp: Stamp { origin: FILES, generation: 0 }, installed });
+        let volume = NodeVolume { files, is_empty: true, ..NodeVolume::default() };
+        let mut new = swarm(20, 1);
+        edit(&mut new, NodeId(20), |node| {
+            node.description.volumes.get_or_insert_default().by_name.insert("db".into(), volume);
+        });
+        planned(&new, &saved, true).unwrap().volumes.contains_key("db")
+    };
+    assert!(is_missing(None), "the name alone is not enough");
+    assert!(!is_missing(Some(skep_types::MoveId(1))));
+}
+
+#[test]
 fn services_follow_their_dependencies_also_in_a_cycle() {
     let mut store = swarm(7, 1);
     ["a", "b", "c", "d"].into_iter().for_each(|name| add(&mut store, name, None, Vec::new()));
