@@ -12,6 +12,9 @@ pub struct ListedImage {
     pub digest: String,
     /// Bytes, if a manager has the number.
     pub size: Option<u64>,
+    /// As images have it: `arm64`. Only if it shares a name with the images of other platforms.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub architecture: Option<String>,
     /// Nodes that have it.
     pub nodes: Vec<ImageNode>,
     /// Its registry.

@@ -192,6 +192,9 @@ pub struct SwarmImage {
     /// Origin of the image.
     #[serde(default)]
     pub source: ImageSource,
+    /// As images have it: `arm64`. Only if the image shares a name with those of other platforms.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub architecture: Option<String>,
 }
 
 /// Origin of an image.

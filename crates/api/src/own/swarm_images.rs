@@ -70,7 +70,8 @@ fn row(mut image: SwarmImage, filters: &Filters) -> Option<ListedImage> {
             (None, Some(Builder { hostname: builder, time: named.unix_seconds() }), Some(Copies { kept, wanted }))
         }
     };
-    Some(ListedImage { names: image.names, digest: image.digest, size: image.size, nodes, registry, builder, copies })
+    let SwarmImage { names, digest, size, architecture, .. } = image;
+    Some(ListedImage { names, digest, size, architecture, nodes, registry, builder, copies })
 }
 
 #[cfg(test)]

@@ -43,6 +43,7 @@ fn describe(store: &Store, id: &str, reports: &[(NodeId, &HeldImage)], needed: O
     let tagged = trusted.iter().filter(|(_, image)| image.names.iter().any(|name| !name.contains('@')));
     let builder = tagged.min_by_key(|(_, image)| image.named);
     let keepers = if needed.is_some() { copies::managers(store, id) } else { Vec::new() };
+    let mut platforms = trusted.iter().flat_map(|(_, image)| image.platforms.values().flatten());
     let kept = keepers.iter().filter(|keeper| reports.iter().any(|(node, _)| node == *keeper)).count();
     SwarmImage {
         id: id.to_owned(),
@@ -55,6 +56,7 @@ fn describe(store: &Store, id: &str, reports: &[(NodeId, &HeldImage)], needed: O
             named: builder.map(|(_, image)| image.named).unwrap_or_default(),
             copies: (kept, keepers.len()),
         },
+        architecture: platforms.find(|(_, member)| *member == id).map(|(architecture, _)| architecture.clone()),
     }
 }
 
@@ -76,6 +78,7 @@ fn of_registries(store: &Store) -> Vec<SwarmImage> {
         size: None,
         nodes: hosts(store, nodes),
         source: ImageSource::Registry(registry),
+        architecture: None,
     };
     found.into_iter().map(image).collect()
 }
@@ -179,6 +182,7 @@ mod tests {
             size: Some(7),
             nodes: nodes.iter().map(|(name, ready)| ((*name).to_owned(), *ready)).collect(),
             source: ImageSource::Swarm { builder: "node3".to_owned(), named: Time(5), copies },
+            architecture: None,
         };
         assert_eq!(images.list(&store), [expected(&[("node3", false), ("node4", true)], (0, 0))], "no service needs it");
         let service = Op::PutService(Box::new(service(1, &format!("api:1@{DIGEST}"), Some("one"))));

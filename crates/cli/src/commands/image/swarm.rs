@@ -54,7 +54,8 @@ fn rows(image: &ListedImage, no_trunc: bool) -> Vec<Value> {
     let source = match (&image.registry, &image.builder) {
         (Some(registry), _) => registry.clone(),
         (None, Some(builder)) if !builder.hostname.is_empty() => {
-            format!("built on {}, {}", builder.hostname, ago(i128::from(builder.time) * 1_000_000_000))
+            let platform = image.architecture.as_ref().map(|architecture| format!(" for {architecture}")).unwrap_or_default();
+            format!("built on {}{platform}, {}", builder.hostname, ago(i128::from(builder.time) * 1_000_000_000))
         }
         (None, _) => "unknown".to_owned(),
     };

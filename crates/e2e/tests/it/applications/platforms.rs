@@ -54,6 +54,8 @@ fn build_runs_on_all_platforms_of_the_swarm() {
         assert_eq!(copy, format!("1 {platform}"));
     }
     shop.bed.await_text("manager", "skep image ls --swarm | grep -c 'shop-web:latest.*built on manager'", "2");
+    shop.bed.await_text("manager", "skep image ls --swarm | grep 'shop-web:latest.* for 386, '", "built on manager");
+    shop.bed.await_text("manager", "skep image ls --swarm | grep 'shop-web:latest.* for amd64, '", "built on manager");
     for options in ["", "--no-build"] {
         assert!(shop.up(GLOBAL, options).ok().contains("up to date"), "{options}");
     }
