@@ -160,3 +160,14 @@ fn services_stay_apart(socket: Socket<'_>) {
     socket.run(&all).fails("insufficient unreserved CPUs");
     socket.ok("rm -f job");
 }
+
+#[test]
+fn icc_false_separates_the_containers_of_the_default_network() {
+    let Some(bed) = Testbed::swarm_host(1, 1, |_| vec!["--icc=false".to_owned()]) else { return };
+    let socket = Socket { bed: &bed, manager: "manager" };
+    socket.ok("run -d --name web busybox -- mkdir /www; echo ok >/www/index.html; httpd -f -h /www");
+    let address = socket.ok("inspect -f {{.NetworkSettings.Networks.bridge.IPAddress}} web");
+    socket.await_output(&format!("exec web wget -qO- {address}"), "ok");
+    let other = socket.run(&format!("run --rm busybox wget -T 1 -qO- {address}"));
+    assert!(other.code == 1 && other.err.contains("wget:"), "{other:?}");
+}
