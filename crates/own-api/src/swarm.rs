@@ -47,6 +47,8 @@ pub enum Encryption {
     Starting,
     /// Nodes accept no plain packets.
     On,
+    /// It is no longer called for, but some nodes still use it.
+    Stopping,
 }
 
 /// Numbers of the managers that vote.

@@ -69,7 +69,8 @@ fn shown(s: &SwarmStatus) -> Status {
         encryption: Some(match s.tunnel.stage {
             TunnelStage::Required if s.tunnel.is_needed => Encryption::On,
             _ if s.tunnel.is_needed => Encryption::Starting,
-            _ => Encryption::Off,
+            TunnelStage::Off => Encryption::Off,
+            _ => Encryption::Stopping,
         }),
         managers: s.managers.iter().map(position).collect(),
         certificates: s.certificates.iter().map(certificate).collect(),

@@ -68,6 +68,7 @@ pub(super) fn table(status: &Status) -> String {
         Some(Encryption::Starting) => {
             "Network:   not encrypted yet; if that lasts, skep why names the node that it waits for\n"
         }
+        Some(Encryption::Stopping) => "Network:   the nodes are turning encryption off\n",
         Some(Encryption::Off) => "Network:   traffic between nodes is not encrypted\n",
         None => "",
     };
