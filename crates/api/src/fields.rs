@@ -110,6 +110,11 @@ impl JsonFields {
         })
     }
 
+    /// Returns the fields that have not been read.
+    pub(crate) fn into_remaining(self) -> Map<String, Value> {
+        self.map
+    }
+
     /// Returns the schema of a field that contains objects.
     fn nested(&self, key: &str) -> &'static Schema {
         let found = self.schema.objects.iter().find(|(name, _)| *name == key).map(|(_, schema)| *schema);

@@ -53,11 +53,11 @@ impl<'de> Deserializer<'de> for Field {
         visitor: V,
     ) -> Result<V::Value, Error> {
         let mut fields = JsonFields::at(self.value, &UNKNOWN, &self.path).map_err(|e| Error::custom(&e.0.message))?;
-        let present = names.iter().filter_map(|name| {
-            let value = fields.raw(name).filter(|value| !value.is_null())?;
-            Some((*name, Self { value, path: fields.full(name) }))
-        });
-        visitor.visit_map(MapDeserializer::new(present))
+        let read = |name: &&str| Some(((*name).to_owned(), Self { value: fields.raw(name)?, path: fields.full(name) }));
+        let known: Vec<_> = names.iter().filter_map(read).collect();
+        // The type decides whether it ignores these or refuses them.
+        let unknown = fields.into_remaining().into_iter().map(|(name, value)| (name, Self { value, path: self.path.clone() }));
+        visitor.visit_map(MapDeserializer::new(known.into_iter().chain(unknown).filter(|(_, field)| !field.value.is_null())))
     }
 
     serde::forward_to_deserialize_any! {
@@ -70,6 +70,7 @@ impl<'de> Deserializer<'de> for Field {
 mod tests {
     use serde_json::json;
     use skep_own_api::backups::BackupBody;
+    use skep_own_api::plan::StackBody;
 
     use super::*;
 
@@ -87,5 +88,12 @@ mod tests {
         ] {
             assert_eq!(read(body), Err(format!("invalid JSON: {error}")));
         }
+    }
+
+    #[test]
+    fn unknown_field_of_a_deploy_is_refused() {
+        let error = |body: Value| typed::<StackBody>(body.into()).err().map(|e| e.0.message.clone());
+        assert_eq!(error(json!({"networks": [], "Typo": null})), None);
+        assert!(error(json!({"Networks": [], "Typo": 1})).is_some_and(|text| text.starts_with("unknown field `Typo`")));
     }
 }
