@@ -128,7 +128,7 @@ pub fn lost_workers(nodes: &[Value]) -> Option<String> {
     let [manager] = managers[..] else { return None };
     let (name, addr) = (text(manager, "/Description/Hostname"), text(manager, "/ManagerStatus/Addr"));
     (!workers.is_empty() && workers.iter().all(|node| node["Status"]["State"] == "down")).then(|| {
-        format!("No worker reaches {name}. If its address has changed, run `skep swarm renew {addr}` on each of them.")
+        format!("No worker reaches {name}. If they are running and its address has changed, run `skep swarm renew {addr}` on each of them.")
     })
 }
 

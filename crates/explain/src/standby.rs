@@ -9,6 +9,8 @@ use crate::{Names, text};
 
 /// Time for which a failover is described, in nanoseconds: a week.
 const RECENT: Moment = 7 * 86_400_000_000_000;
+/// Time after a failover within which the managers choose the next standby, in nanoseconds: a minute.
+const CHOOSING: Moment = 60_000_000_000;
 
 fn rows<'a>(service: &'a Value, key: &str) -> impl DoubleEndedIterator<Item = &'a Value> {
     service[key].as_array().into_iter().flatten()
@@ -67,8 +69,9 @@ fn quorum(task: &str, standby: &Value, nodes: &[Value], names: &Names) -> Option
 }
 
 /// Describes a failover.
-fn failover(task: &str, failover: &Value, names: &Names, now: Moment) -> String {
-    let from = names.node(text(failover, "/From"));
+fn failover(task: &str, failover: &Value, nodes: &[Value], names: &Names, now: Moment) -> String {
+    let is_member = nodes.iter().any(|node| node["ID"] == failover["From"]);
+    let from = if is_member { names.node(text(failover, "/From")) } else { "a node that is now removed" };
     let to = names.node(text(failover, "/To"));
     let loss = match failover["Missing"].as_u64().unwrap_or(0).div_ceil(1_000_000_000) {
         // Such a failover is usually planned.
@@ -89,13 +92,19 @@ pub(crate) fn lines(service: &Value, running: &[&Value], nodes: &[Value], names:
     let mut lines = Vec::new();
     for slot in slots(service) {
         let task = format!("{}.{slot}", text(service, "/Spec/Name"));
-        let is_recent = |row: &&Value| parse(text(row, "/Time")).is_some_and(|time| now - time < RECENT);
-        let last = rows(service, "Failovers").rfind(|row| row["Slot"] == slot).filter(is_recent);
-        lines.extend(last.map(|last| failover(&task, last, names, now)));
+        let is_within = |row: &Value, span: Moment| parse(text(row, "/Time")).is_some_and(|time| now - time < span);
+        let last = rows(service, "Failovers").rfind(|row| row["Slot"] == slot).filter(|row| is_within(row, RECENT));
+        lines.extend(last.map(|last| failover(&task, last, nodes, names, now)));
+        let has_moved_on = |own: &&&Value| own["Slot"] == slot && last.is_some_and(|last| own["NodeID"] != last["To"]);
+        let present = running.iter().find(has_moved_on).map(|own| names.node(text(own, "/NodeID")));
+        lines.extend(present.map(|node| format!("  {task} has since moved to {node}")));
         match rows(service, "Standbys").find(|row| row["Slot"] == slot) {
             Some(standby) => {
                 lines.push(describe(&task, standby, names, now));
                 lines.extend(quorum(&task, standby, nodes, names));
+            }
+            None if last.is_some_and(|row| is_within(row, CHOOSING)) => {
+                lines.push(format!("  {task} has no standby yet. It gets a new one shortly, if another node can run it"));
             }
             None if running.iter().any(|task| task["Slot"] == slot) => lines.push(format!(
                 "  {task} has no standby: it needs a second node that is ready, has room for the task, and has no \
@@ -120,7 +129,7 @@ mod tests {
         let nodes = [node("node1", "down"), node("node3", "ready")];
         let names = Names::new([], &nodes);
         let mut service = json!({"Spec": {"Name": "db", "Labels": {COPIES: "2"}, "Mode": {"Replicated": {"Replicas": 1}}}});
-        let of = |service: &Value| lines(service, &[&json!({"Slot": 1})], &nodes, &names, now);
+        let of = |service: &Value| lines(service, &[&json!({"Slot": 1, "NodeID": "node3"})], &nodes, &names, now);
         assert!(of(&service)[0].starts_with("  db.1 has no standby: "));
         service["Standbys"] = json!([{"Slot": 1, "Volumes": ["pg"], "Primary": "node1", "Node": "node3", "State": "current"}]);
         assert_eq!(of(&service), ["  db.1: its standby on node3 is up to date"]);
@@ -140,5 +149,12 @@ mod tests {
             "  db.1 moved to its standby node3 at 14:02 UTC, because node1 failed. Its data are from 14:01:38 UTC: at most the last 34 s before \
              the failure are missing."
         );
+        service["Standbys"] = Value::Null;
+        assert!(of(&service)[1].starts_with("  db.1 has no standby: "));
+        service["Failovers"][0]["Time"] = json!("2026-12-19T14:04:55Z");
+        assert!(of(&service)[1].starts_with("  db.1 has no standby yet. "));
+        let later = lines(&service, &[&json!({"Slot": 1, "NodeID": "node1"})], &nodes[1..], &names, now);
+        assert!(later[0].contains("because a node that is now removed failed"), "{later:?}");
+        assert_eq!(later[1], "  db.1 has since moved to node1");
     }
 }

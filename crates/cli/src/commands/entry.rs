@@ -276,11 +276,12 @@ fn warnings(status: &EntryView) -> Vec<String> {
     all
 }
 
-/// Returns the problems of the routes of all services, one in each line.
+/// Returns the problems of the routes and certificates of all services, one in each line.
 pub(super) async fn all_warnings(app: &App) -> String {
     // The rest of the explanation does not depend on it.
     let status = call::<EntryView>(app, None).await.unwrap_or_default();
-    warnings(&status).into_iter().chain(way_in::problem(&status)).map(|line| line + "\n").collect()
+    let of_routes = warnings(&status).into_iter().chain(way_in::problem(&status));
+    of_routes.chain(certificate_errors(&status, now())).map(|line| line + "\n").collect()
 }
 
 /// Returns the names of the services that answer for a host name, which may be given as a URL.
@@ -301,10 +302,17 @@ fn problems(status: &EntryView, now: i128) -> Vec<String> {
         let accept = "skep entry set --email ADDRESS";
         notes.push(format!("To get certificates from Let's Encrypt and accept its terms of service: {accept}"));
     }
+    notes.extend(certificate_errors(status, now));
+    notes
+}
+
+/// Returns the errors of the authority and of the last orders.
+fn certificate_errors(status: &EntryView, now: i128) -> Vec<String> {
+    let mut notes = Vec::new();
     if !status.error.is_empty() {
-        notes.push(format!("{authority}: {}", status.error));
+        notes.push(format!("{}: {}", status.ca, status.error));
     }
-    for host in hosts.iter().filter(|host| !host.error.is_empty()) {
+    for host in status.hosts.iter().filter(|host| !host.error.is_empty()) {
         let name = Some(host.wildcard.as_str()).filter(|name| !name.is_empty()).unwrap_or(host.host.as_str());
         let error = host.error.trim_end_matches('.');
         // A period would become part of a link when it is copied.

@@ -163,6 +163,7 @@ fn lost_account_is_replaced_by_one_with_external_binding() {
     authority.restart(Some(("k1", key)));
     skep("entry renew app.test");
     await_text("needs external account binding");
+    bed.await_text("manager", "skep why", "needs external account binding");
     std::fs::write(authority.file("eab"), format!("{key}\n")).expect("written");
     let confirmation = skep(&format!("entry set --eab-key-id k1 --eab-key-file {}", authority.file("eab")));
     let (root, address) = (authority.fetch_root(), format!("app.test:443:{}", bed.address("manager")));
