@@ -71,6 +71,7 @@ const ROLLBACK: &str = "
     -y --yes bool Do not ask before protections are removed, or services get other volumes";
 const RESTORE: &str = "
     --at string Restore the last backups until this time
+    --origin list* Choose the backups of a volume that has several origins, with VOLUME=ORIGIN
     -y --yes bool Do not prompt for confirmation";
 const CONFIG: &str = "--skip-interpolation bool Skip interpolation and output only merged config";
 

@@ -1,7 +1,7 @@
 //! `stack restore`: returns all volumes of a stack to their backups, and its services to the version of that time. The stack is stopped
 //! meanwhile, so that no service works with a part of the files.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::UNIX_EPOCH;
 
@@ -38,6 +38,50 @@ pub(in crate::commands) async fn not_running(
     waiting(app, |spec| must_run(spec) && stacks.iter().any(|stack| spec["Labels"][STACK_LABEL] == ***stack)).await
 }
 
+/// The options that select backups.
+struct Selection {
+    /// Seconds since 1970.
+    until: Option<u64>,
+    /// By volume.
+    origins: BTreeMap<String, String>,
+}
+
+impl Selection {
+    fn read(matches: &Matches) -> Result<Self, Failure> {
+        let mut origins = BTreeMap::new();
+        for text in matches.list("origin") {
+            let invalid = |cause| Failure::invalid_flag("origin", text, cause);
+            let (volume, origin) = text.split_once('=').ok_or_else(|| invalid("name the volume, too: VOLUME=ORIGIN"))?;
+            if origins.insert(volume.to_owned(), origin.to_owned()).is_some() {
+                return Err(invalid("name one origin for each volume"));
+            }
+        }
+        Ok(Self { until: matches.text("at").map(|text| until("at", text)).transpose()?, origins })
+    }
+
+    fn body(&self, volume: &str) -> BackupBody {
+        BackupBody { until: self.until, origin: self.origins.get(volume).cloned(), ..BackupBody::default() }
+    }
+
+    /// Fails if an origin has had no effect on the choice.
+    fn check(&self, stack: &str, chosen: &Chosen) -> Result<(), Failure> {
+        for (volume, origin) in &self.origins {
+            if !chosen.own.contains(volume) {
+                return Err(Failure::new(format!(
+                    "--origin names {volume}, which is not a volume of {stack}: correct the name"
+                )));
+            }
+            if chosen.backups().any(|backup| backup.volume == *volume && backup.origin != *origin) {
+                return Err(Failure::new(format!(
+                    "the backups of {volume} are chosen together with those of another volume: restore it with skep volume restore \
+                     --alone --origin {origin} {volume}"
+                )));
+            }
+        }
+        Ok(())
+    }
+}
+
 /// The backups of a stack's volumes.
 #[derive(Default)]
 struct Chosen {
@@ -51,9 +95,11 @@ struct Chosen {
     own: BTreeSet<String>,
 }
 
-async fn choose(app: &App, services: &[Value], body: &BackupBody) -> Result<Chosen, Failure> {
+async fn choose(app: &App, services: &[Value], selection: &Selection) -> Result<Chosen, Failure> {
     let mut volumes: Vec<SwarmVolume> = app.unversioned().get_as("/skep/v1/swarm-volumes").await?;
     volumes.retain(|volume| volume.services.iter().any(|name| is_among(services, name)));
+    // The first volume of a group chooses for all of them.
+    volumes.sort_by_key(|volume| !selection.origins.contains_key(&volume.name));
     let mut chosen = Chosen { own: volumes.iter().map(|volume| volume.name.clone()).collect(), ..Chosen::default() };
     let mut seen = BTreeSet::new();
     // After a recovery, the target has backups that these managers have not made.
@@ -63,11 +109,12 @@ async fn choose(app: &App, services: &[Value], body: &BackupBody) -> Result<Chos
             continue;
         }
         seen.extend(volume.backup.as_ref().map(|_| volume.name.clone()));
-        match through_managers(app, &volume.name, "choose", body).await {
+        match through_managers(app, &volume.name, "choose", &selection.body(&volume.name)).await {
             Ok(work) => {
                 seen.extend(work.backups.iter().map(|backup| backup.volume.clone()));
                 chosen.groups.push((volume.name.clone(), work));
             }
+            Err(error) if selection.origins.contains_key(&volume.name) => return Err(error),
             Err(error) if volume.backup.is_none() => drop(error.unless_interrupted()?),
             Err(error) => chosen.failed.push((volume.clone(), error.unless_interrupted()?)),
         }
@@ -196,11 +243,11 @@ async fn rollback(app: &App, stack: &str, versions: &[HistoryEntry], time: i128)
 }
 
 /// Restores the volumes that have come back. Only their labels name the target.
-async fn restore_rest(app: &App, stack: &str, done: &Chosen, body: BackupBody) -> Result<(), Failure> {
-    let mut rest = choose(app, &fetch::services(app.client().await?, stack).await?, &body).await?;
+async fn restore_rest(app: &App, stack: &str, done: &Chosen, selection: &Selection) -> Result<(), Failure> {
+    let mut rest = choose(app, &fetch::services(app.client().await?, stack).await?, selection).await?;
     for (volume, work) in &rest.groups {
         if work.backups.iter().any(|backup| done.backups().all(|other| other.volume != backup.volume)) {
-            carry_out(app, volume, body.clone(), work).await?;
+            carry_out(app, volume, selection.body(volume), work).await?;
         }
     }
     rest.others
@@ -213,7 +260,7 @@ async fn restore_rest(app: &App, stack: &str, done: &Chosen, body: BackupBody) -
 pub(super) async fn restore(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let stack = matches.arg(0);
     skep_compose::check_name(stack)?;
-    let body = BackupBody { until: matches.text("at").map(|text| until("at", text)).transpose()?, ..BackupBody::default() };
+    let selection = Selection::read(matches)?;
     ManagedDeploy::of(app, stack).await?.await_turn().await?;
     let services = fetch::services(app.client().await?, stack).await?;
     if services.is_empty() {
@@ -221,9 +268,10 @@ pub(super) async fn restore(app: &App, matches: &Matches) -> Result<u8, Failure>
             "nothing found in stack: {stack}. To bring back a removed one: skep recover --replace --at TIME {stack}"
         )));
     }
-    let mut chosen = choose(app, &services, &body).await?;
+    let mut chosen = choose(app, &services, &selection).await?;
+    selection.check(stack, &chosen)?;
     // A volume that a later deploy has added gets its first backup at once, so the oldest one has the time of the data.
-    let until = body.until.filter(|_until| !chosen.failed.is_empty()).map(|until| i128::from(until) * 1_000_000_000);
+    let until = selection.until.filter(|_until| !chosen.failed.is_empty()).map(|until| i128::from(until) * 1_000_000_000);
     let Some(time) = chosen.times(&services).map(|times| *times.start()).or(until) else {
         chosen.skip(&Rollback::default())?;
         return Err(Failure::new(format!(
@@ -247,7 +295,7 @@ pub(super) async fn restore(app: &App, matches: &Matches) -> Result<u8, Failure>
     let work = async {
         run(app, &["stack", "stop", stack]).await?;
         for (volume, work) in &chosen.groups {
-            carry_out(app, volume, body.clone(), work).await?;
+            carry_out(app, volume, selection.body(volume), work).await?;
         }
         Ok(())
     };
@@ -268,7 +316,7 @@ pub(super) async fn restore(app: &App, matches: &Matches) -> Result<u8, Failure>
         run(app, &["stack", "start", stack]).await?;
     }
     if creates {
-        restore_rest(app, stack, &chosen, BackupBody { until: body.until.or(Some(begun)), ..body }).await?;
+        restore_rest(app, stack, &chosen, &Selection { until: selection.until.or(Some(begun)), ..selection }).await?;
     }
     print(&format!("Stack {stack} is restored\n")).map(|()| 0)
 }

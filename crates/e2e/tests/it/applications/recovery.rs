@@ -144,6 +144,14 @@ volumes: {uploads: {}}";
     assert_eq!(shop.inside("shop_db", "cat /d/rows; echo $VERSION").ok(), "1old");
     assert_eq!(shop.inside("shop_web", "cat /u/file").ok(), "1");
 
+    let origin =
+        shop.skep("volume backups --format {{.Origin}} shop_uploads").ok().lines().next().expect("a backup").to_owned();
+    let with_origin = |text: &str| shop.skep(&format!("stack restore --origin {text} shop"));
+    with_origin(&origin).fails("VOLUME=ORIGIN");
+    with_origin(&format!("other={origin}")).fails("not a volume of shop");
+    with_origin(&format!("{}={origin}", shop.volume())).fails(&format!("with origin {origin}, only"));
+    with_origin(&format!("shop_uploads={origin}")).fails("shop is stopped meanwhile");
+
     // A stack that was removed with its data.
     shop.await_target("manager");
     let time = shop.bed.sh("manager", "date +%FT%T; sleep 1").ok();
