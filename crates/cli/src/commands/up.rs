@@ -303,7 +303,10 @@ async fn deploy(app: &App, matches: &Matches, directory: &Path, prepared: Prepar
         ManagedDeploy::of(app, &stack.name).await?.apply(request, &plan, true, false).await?;
     }
     if let Some(known) = known_losses {
-        losses::warn_about_new(app, &stack, &known).await;
+        // The data of a preview end with it, and `skep protect` leaves them out.
+        if matches.text("preview").is_none() {
+            losses::warn_about_new(app, &stack, &known).await;
+        }
         losses::warn_about_plain_traffic(app).await;
     }
     Ok(None)

@@ -117,10 +117,7 @@ impl PreviewRequest {
     pub(super) fn summary(&self, stack: &str, end: Moment, program: &str) -> String {
         let (date, time, _) = split(end);
         let left = span(i128::try_from(self.lifetime.as_nanos()).unwrap_or(0)).to_lowercase();
-        format!(
-            "Preview {stack} ends in {left}, at {date} {time} UTC. To end it now: {program} up --preview {} --down\n",
-            self.name
-        )
+        format!("Preview {stack} ends in {left}, at {date} {time} UTC. To end it now: {program} down --preview {}\n", self.name)
     }
 }
 

@@ -211,7 +211,9 @@ fn preview_runs_beside_its_stack_and_ends_on_its_own() {
 
     up(&bed, &shop, &["--preview", "pr-1"]).fails("a preview must not use the external secret password");
     write("compose.preview.yaml", PREVIEW);
-    let first = up(&bed, &shop, &["--preview", "pr-1", "--for", "1h"]).ok();
+    let first = up(&bed, &shop, &["--preview", "pr-1", "--for", "1h"]);
+    assert!(!first.err.contains("WARNING: if "), "the data of a preview need no protection: {first:?}");
+    let first = first.ok();
     assert!(first.contains("shop-pr-1_web: https://pr-1.shop.test"), "{first}");
     assert!(first.contains("Preview shop-pr-1 ends in about an hour"), "{first}");
     assert_eq!(bed.running("manager", "shop-pr-1_web").len(), 1);
