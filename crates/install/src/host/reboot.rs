@@ -5,8 +5,9 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use skep_cli::commands::node::{DRAIN, set_field};
+use skep_cli::output::warn;
 
-use super::member::Members;
+use super::member::{self, Members};
 use super::remove::{await_empty, change};
 use super::session::SshSession;
 use super::wait_until;
@@ -33,6 +34,7 @@ pub(super) async fn reboot(members: &Members<'_>, node: &Value, session: SshSess
     // The connection can end before the answer arrives. The ID of the boot shows the result.
     let _ = session.run(REBOOT).await;
     drop(session);
+    warn(&format!("{}: drained. Waiting up to {} minutes for its restart", member::name(node), BOOT_LIMIT.as_secs() / 60));
     let restarted = wait_until(BOOT_LIMIT, async || {
         let attempt = async { members.connect(node).await?.run(BOOT_ID).await };
         let now = tokio::time::timeout(CONNECT_LIMIT, attempt).await.map_err(|_| "no connection in time".to_owned())??;
