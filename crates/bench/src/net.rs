@@ -50,7 +50,7 @@ struct Bench {
 }
 
 impl Bench {
-    /// Measures one row: the medians of both paths and the median ratio of all rounds.
+    /// Measures one row: the medians of both paths, their ratio, and the range of the ratios of single rounds.
     fn ratio(&self, what: &str, unit: (f64, &str), measure: Measure, one: &Way<'_>, other: &Way<'_>) -> Done<()> {
         if !what.contains(&self.only) {
             return Ok(());
@@ -73,9 +73,10 @@ impl Bench {
             values.sort_by(f64::total_cmp);
             values[values.len() / 2]
         };
-        let ratio = middle(&mut ratios);
+        ratios.sort_by(f64::total_cmp);
         let (low, high) = (ratios[0], ratios[ratios.len() - 1]);
         let (a, b) = (middle(&mut a) / unit.0, middle(&mut b) / unit.0);
+        let ratio = a / b;
         println!("| {what} | {a:.1} {0} | {b:.1} {0} | {ratio:.2} ({low:.2}–{high:.2}) |", unit.1);
         Ok(())
     }
