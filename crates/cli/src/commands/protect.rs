@@ -100,12 +100,14 @@ async fn protect(app: &App, matches: &Matches) -> Result<u8, Failure> {
     }
     services.iter().filter_map(|service| left_out(&service["Spec"])).for_each(|line| warn(&line));
     if to == NO_TARGET {
-        print("The stacks of skep up have standbys, but no backups. For those, run skep protect --to s3://BUCKET/PREFIX\n")?;
+        print(
+            "Stacks deployed with skep up have standbys, but no backups. For those, run skep protect --to s3://BUCKET/PREFIX\n",
+        )?;
     } else {
         await_backup(app).await?;
         let zone = zone.unwrap_or("UTC");
         print(&format!(
-            "The stacks of skep up have standbys, and backups in {to} each night at 03:00 {zone}, keeping {KEEP}.\n\
+            "Stacks deployed with skep up have standbys, and backups in {to} each night at 03:00 {zone}, keeping {KEEP}.\n\
              Their volumes that have never had a backup get one at once. For others, run skep volume backup VOLUME.\n"
         ))?;
     }
