@@ -83,12 +83,15 @@ fn of_registries(store: &Store) -> Vec<SwarmImage> {
     found.into_iter().map(image).collect()
 }
 
-/// Gives all images of a tag its name. Nodes report it only for the one that it selects there.
+/// Gives all images of a tag its name and its platforms. Nodes report these only for the one that it selects there.
 fn with_shared_tags(images: &Arc<Vec<HeldImage>>) -> Arc<Vec<HeldImage>> {
     let mut out = Arc::clone(images);
     for (tag, ids) in images.iter().flat_map(|image| &image.platforms).filter(|(name, _)| !name.contains('@')) {
         let lacks = |image: &&mut HeldImage| ids.values().any(|id| *id == image.id) && !image.names.contains(tag);
-        Arc::make_mut(&mut out).iter_mut().filter(lacks).for_each(|image| image.names.push(tag.clone()));
+        for image in Arc::make_mut(&mut out).iter_mut().filter(lacks) {
+            image.names.push(tag.clone());
+            image.platforms.insert(tag.clone(), ids.clone());
+        }
     }
     out
 }
