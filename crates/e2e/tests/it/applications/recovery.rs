@@ -147,7 +147,8 @@ volumes: {uploads: {}}";
     let origin =
         shop.skep("volume backups --format {{.Origin}} shop_uploads").ok().lines().next().expect("a backup").to_owned();
     let with_origin = |text: &str| shop.skep(&format!("stack restore --origin {text} shop"));
-    with_origin(&origin).fails("VOLUME=ORIGIN");
+    let unnamed = with_origin(&origin);
+    assert!(unnamed.code == 125 && unnamed.shows("VOLUME=ORIGIN"), "{unnamed:?}");
     with_origin(&format!("other={origin}")).fails("not a volume of shop");
     with_origin(&format!("{}={origin}", shop.volume())).fails(&format!("with origin {origin}, only"));
     with_origin(&format!("shop_uploads={origin}")).fails("shop is stopped meanwhile");

@@ -168,6 +168,5 @@ fn icc_false_separates_the_containers_of_the_default_network() {
     socket.ok("run -d --name web busybox -- mkdir /www; echo ok >/www/index.html; httpd -f -h /www");
     let address = socket.ok("inspect -f {{.NetworkSettings.Networks.bridge.IPAddress}} web");
     socket.await_output(&format!("exec web wget -qO- {address}"), "ok");
-    let other = socket.run(&format!("run --rm busybox wget -T 1 -qO- {address}"));
-    assert!(other.code == 1 && other.err.contains("wget:"), "{other:?}");
+    assert_eq!(socket.ok(&format!("run --rm busybox -- timeout 2 wget -qO- {address} || echo unreachable")), "unreachable");
 }
