@@ -67,6 +67,7 @@ mod shown;
 mod specs;
 mod stacks;
 mod standby;
+mod successors;
 mod tasks;
 mod third_party;
 mod traefik;

@@ -48,6 +48,7 @@ impl Core {
         sandbox.request.networks.push(requested.clone());
         self.update_gwbridge(&mut sandbox)?;
         self.route(&mut sandbox.endpoints);
+        self.update_ports(&mut sandbox)?;
         match self.apply_sandbox(sandbox) {
             Ok(sandbox) => Ok(sandbox),
             Err(e) => {
@@ -69,6 +70,7 @@ impl Core {
         let gone: Vec<SandboxEndpoint> = sandbox.endpoints.extract_if(.., |e| named(e)).collect();
         self.update_gwbridge(&mut sandbox)?;
         self.route(&mut sandbox.endpoints);
+        self.update_ports(&mut sandbox)?;
         match self.apply_sandbox(sandbox) {
             // For example, the container has renamed another interface.
             Err(error) if !gone.iter().any(|endpoint| self.has_interface(id, endpoint)) => {
@@ -111,7 +113,7 @@ impl Core {
             let requested = NetworkRequest::default();
             let endpoint = self.local_endpoint(&sandbox.request, &gateway, &requested, &sandbox.endpoints)?;
             sandbox.endpoints.push(endpoint);
-        } else if !overlay && stands && sandbox.ports.is_empty() {
+        } else if !overlay && stands && (sandbox.ports.is_empty() || sandbox.endpoints.len() == 1) {
             sandbox.endpoints.retain(|e| !gate(e));
         }
         Ok(())
@@ -159,6 +161,7 @@ impl Core {
         let mut earlier = Vec::new();
         if let Some(before) = self.sandboxes.insert(id.clone(), sandbox.clone()) {
             touched.extend(self.touched(&before));
+            self.update_proxies(&before, &sandbox);
             earlier = before.endpoints;
         }
         let errors = self.reconcile(Some(&touched));

@@ -54,15 +54,27 @@ impl FromIterator<PublishedPort> for Taken {
 }
 
 impl Core {
+    /// Reserves the host ports of a container with its first bridge network, and releases them with its last one.
+    pub(super) fn update_ports(&self, sandbox: &mut Sandbox) -> Result<(), NetError> {
+        if sandbox.endpoints.iter().all(|e| e.bridge.is_empty()) {
+            sandbox.ports.clear();
+        } else if sandbox.ports.is_empty() && !sandbox.request.ports.is_empty() {
+            let ports = self.bound(sandbox);
+            self.check_translation(&ports)?;
+            sandbox.ports = self.reserve(&ports)?;
+        }
+        Ok(())
+    }
+
     /// Assigns a host port to each published port.
-    pub(super) fn reserve(&self, requested: &[PublishedPort]) -> Result<Vec<PublishedPort>, NetError> {
+    fn reserve(&self, requested: &[PublishedPort]) -> Result<Vec<PublishedPort>, NetError> {
         let of_containers = self.sandboxes.values().flat_map(|s| s.ports.iter().copied());
         assign(requested, of_containers.chain(self.mesh_ports()).collect(), &|map| self.busy(map))
     }
 
     /// Returns the container's published ports, with the default address of its network if they do not specify one. A container without
     /// IPv6 is still reachable by IPv6 clients, through [`super::proxy`].
-    pub(super) fn bound(&self, sandbox: &Sandbox) -> Vec<PublishedPort> {
+    fn bound(&self, sandbox: &Sandbox) -> Vec<PublishedPort> {
         let way = sandbox.endpoints.iter().find(|e| e.default_route).and_then(|e| self.networks.get(&e.network_id));
         let settings = way.map(|network| &network.spec.options);
         let binding = settings.and_then(options::binding);
@@ -109,7 +121,7 @@ impl Core {
     }
 
     /// Rejects published ports that need address translation if the daemon may not write rules for it.
-    pub(super) fn check_translation(&self, ports: &[PublishedPort]) -> Result<(), NetError> {
+    fn check_translation(&self, ports: &[PublishedPort]) -> Result<(), NetError> {
         // The daemon itself forwards TCP and UDP.
         let needs_rules = |map: &&PublishedPort| map.protocol == Protocol::Sctp && !map.routed && !self.config.managed.rules;
         match ports.iter().find(needs_rules) {

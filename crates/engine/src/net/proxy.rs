@@ -58,20 +58,28 @@ impl Core {
     /// Listens on the published ports of a container. Failures are only logged: address translation works without the listeners.
     pub(super) fn start_proxies(&mut self, sandbox: &Sandbox) {
         let mut proxies = Proxies::default();
-        for map in sandbox.ports.iter().filter(|map| !map.routed) {
-            for host_ip in host_addresses(map) {
-                let listen = SocketAddr::new(host_ip, map.host_port);
-                let Some(container) = container_address(sandbox, host_ip) else { continue };
-                let started = self.start_proxy(map.protocol, listen, SocketAddr::new(container, map.container_port));
-                match started {
-                    Ok(task) => proxies.0.extend(task),
-                    Err(error) => {
-                        tracing::debug!(%listen, error = &error as &dyn std::error::Error, "port proxy: cannot listen")
-                    }
-                }
+        for (protocol, listen, to) in forwards(sandbox) {
+            match self.start_proxy(protocol, listen, to) {
+                Ok(task) => proxies.0.extend(task),
+                Err(error) => tracing::debug!(%listen, error = &error as &dyn std::error::Error, "port proxy: cannot listen"),
             }
         }
         self.proxies.insert(sandbox.request.container_id.clone(), proxies);
+    }
+
+    /// Closes the listeners of a container, and ends their connections.
+    pub(super) fn close_proxies(&mut self, id: &str) {
+        if let Some(proxies) = self.proxies.remove(id) {
+            proxies.close();
+        }
+    }
+
+    /// Follows a change of a container's networks. Its earlier address may soon belong to another container.
+    pub(super) fn update_proxies(&mut self, before: &Sandbox, sandbox: &Sandbox) {
+        if forwards(before) != forwards(sandbox) {
+            self.close_proxies(&sandbox.request.container_id);
+            self.start_proxies(sandbox);
+        }
     }
 
     fn start_proxy(&self, protocol: Protocol, listen: SocketAddr, to: SocketAddr) -> Result<Option<JoinHandle<()>>, NetError> {
@@ -90,6 +98,18 @@ impl Core {
             Protocol::Sctp => Ok(None),
         }
     }
+}
+
+/// Returns the protocol, the address on the host and that of the container for each listener.
+fn forwards(sandbox: &Sandbox) -> Vec<(Protocol, SocketAddr, SocketAddr)> {
+    let mut all = Vec::new();
+    for map in sandbox.ports.iter().filter(|map| !map.routed) {
+        all.extend(host_addresses(map).filter_map(|host_ip| {
+            let to = SocketAddr::new(container_address(sandbox, host_ip)?, map.container_port);
+            Some((map.protocol, SocketAddr::new(host_ip, map.host_port), to))
+        }));
+    }
+    all
 }
 
 /// Returns the container's address for connections to a host address: of the same family if possible.

@@ -57,14 +57,10 @@ impl Core {
             resolver: None,
             request,
         };
-        if !sandbox.request.ports.is_empty() {
-            if sandbox.endpoints.iter().all(|e| e.bridge.is_empty()) {
-                let text = "published ports need a bridge network that is not internal. Attach the container to one";
-                return Err(NetError::Invalid(text.to_owned()));
-            }
-            let ports = self.bound(&sandbox);
-            self.check_translation(&ports)?;
-            sandbox.ports = self.reserve(&ports)?;
+        self.update_ports(&mut sandbox)?;
+        if sandbox.ports.is_empty() && !sandbox.request.ports.is_empty() {
+            let text = "published ports need a bridge network that is not internal. Attach the container to one";
+            return Err(NetError::Invalid(text.to_owned()));
         }
         let made = self.build(&mut sandbox);
         if made.is_err() {
@@ -123,9 +119,7 @@ impl Core {
     /// Removes the namespace of a container, if there is one.
     pub(super) fn detach(&mut self, id: &str) -> Result<(), NetError> {
         self.resolvers.remove(id);
-        if let Some(proxies) = self.proxies.remove(id) {
-            proxies.close();
-        }
+        self.close_proxies(id);
         let ns = ns_of(id);
         let mut touched = BTreeSet::from([ns.clone()]);
         match self.sandboxes.remove(id) {
