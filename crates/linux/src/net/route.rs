@@ -224,20 +224,26 @@ pub(super) fn set(here: &mut Socket, name: &str, link: &Link) -> io::Result<()> 
     if link.master.is_none() {
         return Ok(());
     }
-    let quiet = u8::from(link.mode != PortMode::Static);
+    let is_static = link.mode == PortMode::Static;
     let mut msg = Msg::new(NEWLINK, ACK).raw(&ifinfo(index, 0, 0));
     msg.nest(IFLA_LINKINFO, |m| {
         m.text(INFO_SLAVE_KIND, "bridge");
         m.nest(INFO_SLAVE_DATA, |m| {
-            m.attr(8, &[quiet]); // learning
-            m.attr(9, &[quiet]); // unicast flood
-            m.attr(27, &[quiet]); // multicast flood
-            m.attr(30, &[quiet]); // broadcast flood
-            m.attr(32, &[1 - quiet]); // neighbour suppression
+            learn_and_flood(m, !is_static);
+            m.attr(32, &[u8::from(is_static)]); // neighbour suppression
             m.attr(33, &[u8::from(link.mode == PortMode::Isolated)]);
         });
     });
     here.request(msg)
+}
+
+/// Sets whether a port of a bridge learns addresses, and gets the frames for unknown ones and for groups.
+fn learn_and_flood(port: &mut Msg, is_on: bool) {
+    let value = [u8::from(is_on)];
+    port.attr(8, &value); // learning
+    port.attr(9, &value); // unicast flood
+    port.attr(27, &value); // multicast flood
+    port.attr(30, &value); // broadcast flood
 }
 
 /// Moves a link to another namespace and renames it.
@@ -262,10 +268,7 @@ pub(super) fn abandon(here: &mut Socket, name: &str) -> io::Result<()> {
     msg.nest(IFLA_LINKINFO, |m| {
         m.text(INFO_SLAVE_KIND, "bridge");
         m.nest(INFO_SLAVE_DATA, |m| {
-            m.attr(8, &[0]); // learning
-            m.attr(9, &[0]); // unicast flood
-            m.attr(27, &[0]); // multicast flood
-            m.attr(30, &[0]); // broadcast flood
+            learn_and_flood(m, false);
             m.attr(39, &[1]); // locked: from Linux 5.18 on, the link cannot send either
             m.attr(24, &[]); // flush the forwarding entries
         });
