@@ -31,9 +31,10 @@ pub use failures::{SoleNodes, failures};
 pub use fit::permitted_nodes;
 pub use many::listed;
 pub use names::{Names, name};
-pub use problems::{problems, troubled};
+pub use problems::{all_clear, problems, troubled};
 pub use scale::scale_changes;
 pub use schedule::{is_idle, is_paused, next_run, requested_run};
+pub use standby::without_standby;
 pub use volume_warnings::volume_warnings;
 pub use volumes::{awaited_volumes, has_own_volume, left_volumes, local_volumes, tied_volumes};
 

@@ -7,7 +7,7 @@ use skep_units::date::{Moment, parse};
 
 use crate::describe::unavailable_nodes;
 use crate::many::grouped;
-use crate::{Explanation, Names, Swarm, backups, is_active, labels, notices, schedule, service, standby, text};
+use crate::{Explanation, Names, Swarm, backups, is_active, labels, notices, scale, schedule, service, standby, text};
 
 /// Time for which a task may start without being a problem, in nanoseconds.
 const PATIENCE: Moment = 3_000_000_000;
@@ -62,6 +62,7 @@ fn has_problem(service: &Value, tasks: &[&Value], nodes: &[Value], now: Moment) 
         || !labels::lines(service).is_empty()
         || backups::has_failed(service)
         || standby::has_failed(service)
+        || scale::has_failed(service, now)
 }
 
 /// Returns the services that do not run as they should. For those with a `ServiceStatus`, `tasks` may lack the running and stopped ones.
@@ -71,6 +72,24 @@ pub fn troubled(mut services: Vec<Value>, tasks: &[Value], nodes: &[Value], now:
     services
         .retain(|service| has_problem(service, by_service.get(text(service, "/ID")).map_or(&[], Vec::as_slice), nodes, now));
     services
+}
+
+/// Returns the answer for a swarm without problems. A task that has only begun to start is not a problem yet, but it does not run either.
+/// The services need their `ServiceStatus`.
+#[must_use]
+pub fn all_clear(services: &[Value], nodes: usize) -> String {
+    let is_starting = |service: &&Value| {
+        let count = |key: &str| service["ServiceStatus"][key].as_u64().unwrap_or(0);
+        !crate::is_job(&service["Spec"]) && count("RunningTasks") < count("DesiredTasks")
+    };
+    let starting: Vec<&str> = services.iter().filter(is_starting).map(|service| text(service, "/Spec/Name")).collect();
+    match starting[..] {
+        [] => format!("No problems: all services run ({}), and all nodes are ready ({nodes}).\n", services.len()),
+        [name] => format!("No problems so far, but tasks of {name} are still starting.\n"),
+        _ => {
+            format!("No problems so far, but tasks of {} services are still starting: see `skep service ls`.\n", starting.len())
+        }
+    }
 }
 
 /// Explains the problems of the nodes and of some services, each with its latest error only. `swarm` needs the tasks of these services.
@@ -188,5 +207,28 @@ mod tests {
         assert_eq!(count(&[("failed", 1), ("complete", 1)]), 0);
         assert_eq!(count(&[("failed", 1), ("running", 1)]), 0);
         assert_eq!(count(&[("failed", 0)]), 0);
+    }
+
+    #[test]
+    fn starting_service_is_not_said_to_run() {
+        let service = |name: &str, mode: &str, running: u64| {
+            let status = json!({"RunningTasks": running, "DesiredTasks": 1});
+            json!({"Spec": {"Name": name, "Mode": {mode: {}}}, "ServiceStatus": status})
+        };
+        let settled = [service("web", "Replicated", 1), service("cron", "ReplicatedJob", 0)];
+        assert!(all_clear(&settled, 3).starts_with("No problems: all services run (2)"));
+        for mode in ["Replicated", "Global"] {
+            let services = [&settled[..], &[service("db", mode, 0)]].concat();
+            assert_eq!(all_clear(&services, 3), "No problems so far, but tasks of db are still starting.\n");
+        }
+    }
+
+    #[test]
+    fn autoscaling_without_readings_becomes_a_problem() {
+        let count = |reason: &str, since: &str| {
+            let note = json!({"Reason": reason, "Since": format!("2020-01-01T00:{since}Z")});
+            troubled(vec![json!({"ID": "web", "Scale": {"Note": note}})], &[], &[], NOW).len()
+        };
+        assert_eq!([count("no-readings", "00:00"), count("no-readings", "00:30"), count("limited", "00:00")], [1, 0, 0]);
     }
 }

@@ -13,6 +13,8 @@ use crate::{Names, text};
 
 /// A day in nanoseconds.
 const DAY: Moment = 86_400_000_000_000;
+/// Time without readings after which autoscaling has failed, in nanoseconds: a minute. New tasks and leaders need some seconds.
+const BLIND: Moment = 60_000_000_000;
 
 fn label<'a>(service: &'a Value, name: &str) -> Option<&'a str> {
     service["Spec"]["Labels"][name].as_str().map(str::trim)
@@ -34,6 +36,12 @@ pub(crate) fn clock(timestamp: &str, now: Moment) -> String {
     let (date, time, _) = split(at);
     let minute = time.get(..5).unwrap_or(&time);
     if (now - at).abs() < DAY { format!("{minute} UTC") } else { format!("{date} {minute} UTC") }
+}
+
+/// True if autoscaling cannot follow the load, because a metric has no readings.
+pub(crate) fn has_failed(service: &Value, now: Moment) -> bool {
+    let note = &service["Scale"]["Note"];
+    note["Reason"] == "no-readings" && parse(text(note, "/Since")).is_some_and(|since| now - since >= BLIND)
 }
 
 /// Returns the reason for which the number is not the one that the load requires.

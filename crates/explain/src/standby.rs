@@ -1,11 +1,13 @@
 //! The standbys of a service: whether they could take over, and what their last failover has cost.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 use skep_options::standby::COPIES;
 use skep_units::date::{Moment, parse, split};
 
 use crate::scale::clock;
-use crate::{Names, text};
+use crate::{Names, listed, local_volumes, text};
 
 /// Time for which a failover is described, in nanoseconds: a week.
 const RECENT: Moment = 7 * 86_400_000_000_000;
@@ -40,6 +42,23 @@ pub(crate) fn protected(service: &Value, node: &str) -> usize {
 /// Returns the volumes of these tasks.
 pub(crate) fn protected_volumes<'a>(service: &'a Value, node: &'a str) -> impl Iterator<Item = &'a str> {
     current(service, node).flat_map(|row| rows(row, "Volumes")).filter_map(Value::as_str)
+}
+
+/// Names the running services that request a standby and lack it. `services` are all of the swarm, with their `ServiceStatus`.
+#[must_use]
+pub fn without_standby(services: &[Value]) -> Option<String> {
+    // The standby of a shared volume is listed with only one of its users.
+    let standbys = services.iter().flat_map(|service| rows(service, "Standbys"));
+    let copied: BTreeSet<&str> = standbys.flat_map(|row| rows(row, "Volumes")).filter_map(Value::as_str).collect();
+    let lacks = |service: &&Value| {
+        let running = service["ServiceStatus"]["RunningTasks"].as_u64().unwrap_or(0);
+        let own = rows(service, "Standbys").count() as u64;
+        slots(service).any(|slot| own < slot && slot <= running)
+            && local_volumes(&service["Spec"]["TaskTemplate"]).iter().any(|name| !copied.contains(name))
+    };
+    let names: Vec<String> = services.iter().filter(lacks).map(|service| text(service, "/Spec/Name").to_owned()).collect();
+    let first = names.first()?;
+    Some(format!("Services without the standby that they should have: {}. For the cause: skep why {first}", listed(&names)))
 }
 
 /// Describes a standby.
@@ -156,5 +175,24 @@ mod tests {
         let later = lines(&service, &[&json!({"Slot": 1, "NodeID": "node1"})], &nodes[1..], &names, now);
         assert!(later[0].contains("because a node that is now removed failed"), "{later:?}");
         assert_eq!(later[1], "  db.1 has since moved to node1");
+    }
+
+    #[test]
+    fn only_running_services_lack_a_standby_that_no_other_user_of_their_volume_has() {
+        let service = |name: &str, volume: &str, copies: &str, running: u64| {
+            let task = json!({"ContainerSpec": {"Mounts": [{"Type": "volume", "Source": volume}]}});
+            let spec = json!({"Name": name, "Labels": {COPIES: copies}, "Mode": {"Replicated": {}}, "TaskTemplate": task});
+            json!({"Spec": spec, "ServiceStatus": {"RunningTasks": running}})
+        };
+        let mut all = [
+            service("db", "pg", "2", 1),
+            service("dump", "pg", "2", 1),
+            service("cache", "c", "1", 1),
+            service("off", "o", "2", 0),
+        ];
+        let expected = "Services without the standby that they should have: db, dump. For the cause: skep why db";
+        assert_eq!(without_standby(&all).as_deref(), Some(expected));
+        all[0]["Standbys"] = json!([{"Slot": 1, "Volumes": ["pg"]}]);
+        assert_eq!(without_standby(&all), None);
     }
 }

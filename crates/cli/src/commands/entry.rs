@@ -2,6 +2,7 @@
 
 mod way_in;
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Read;
 
@@ -276,12 +277,15 @@ fn warnings(status: &EntryView) -> Vec<String> {
     all
 }
 
-/// Returns the problems of the routes and certificates of all services, one in each line.
-pub(super) async fn all_warnings(app: &App) -> String {
+/// Returns the problems of the routes and certificates of all services, one in each line, and the advice if no authority is set.
+pub(super) async fn all_warnings(app: &App) -> (String, Option<String>) {
     // The rest of the explanation does not depend on it.
     let status = call::<EntryView>(app, None).await.unwrap_or_default();
-    let of_routes = warnings(&status).into_iter().chain(way_in::problem(&status));
-    of_routes.chain(certificate_errors(&status, now())).map(|line| line + "\n").collect()
+    let plain = status.hosts.iter().filter(|host| host.expires_at.is_none()).map(|host| host.host.clone());
+    let plain = skep_explain::listed(&Vec::from_iter(BTreeSet::from_iter(plain)));
+    let advice = missing_authority(&status).filter(|_advice| !plain.is_empty());
+    let advice = advice.map(|advice| format!("Host names without a certificate, and so without HTTPS: {plain}. {advice}"));
+    (faults(&status, now()).into_iter().map(|line| line + "\n").collect(), advice)
 }
 
 /// Returns the names of the services that answer for a host name, which may be given as a URL.
@@ -295,15 +299,19 @@ pub(super) async fn services_of_host(app: &App, address: &str) -> Result<Vec<Str
 
 /// Explains the problems of the routes, and what the certificates wait for.
 fn problems(status: &EntryView, now: i128) -> Vec<String> {
-    let (hosts, authority) = (&status.hosts, status.ca.as_str());
-    let mut notes = warnings(status);
-    notes.extend(way_in::problem(status));
-    if authority.is_empty() && hosts.iter().any(|host| !host.own_certificate) {
-        let accept = "skep entry set --email ADDRESS";
-        notes.push(format!("To get certificates from Let's Encrypt and accept its terms of service: {accept}"));
-    }
-    notes.extend(certificate_errors(status, now));
-    notes
+    faults(status, now).into_iter().chain(missing_authority(status)).collect()
+}
+
+/// Returns the problems of the routes, the floating address and the certificates.
+fn faults(status: &EntryView, now: i128) -> Vec<String> {
+    warnings(status).into_iter().chain(way_in::problem(status)).chain(certificate_errors(status, now)).collect()
+}
+
+/// Returns the next step if a host name needs a certificate, and no authority is set.
+fn missing_authority(status: &EntryView) -> Option<String> {
+    let is_missing = status.ca.is_empty() && status.hosts.iter().any(|host| !host.own_certificate);
+    let advice = "To get certificates from Let's Encrypt and accept its terms of service: skep entry set --email ADDRESS";
+    is_missing.then(|| advice.to_owned())
 }
 
 /// Returns the errors of the authority and of the last orders.

@@ -142,28 +142,13 @@ async fn standstill(client: &Client) -> Result<String, Failure> {
     Ok(format!("The swarm stands still: {error}. Meanwhile, tasks are not replaced, and their states may be outdated.\n"))
 }
 
-/// Returns the answer for a swarm without problems. A task that has only begun to start is not a problem yet, but it does not run either.
-fn all_clear(services: &[Value], nodes: usize) -> String {
-    let is_starting = |service: &&Value| {
-        let count = |key: &str| service["ServiceStatus"][key].as_u64().unwrap_or(0);
-        service["Spec"]["Mode"].get("Replicated").is_some() && count("RunningTasks") < count("DesiredTasks")
-    };
-    let starting: Vec<&str> = services.iter().filter(is_starting).map(|service| text(&service["Spec"]["Name"])).collect();
-    match starting[..] {
-        [] => format!("No problems: all services run ({}), and all nodes are ready ({nodes}).\n", services.len()),
-        [name] => format!("No problems so far, but tasks of {name} are still starting.\n"),
-        _ => {
-            format!("No problems so far, but tasks of {} services are still starting: see `skep service ls`.\n", starting.len())
-        }
-    }
-}
-
 /// Explains all problems of the swarm.
 async fn all(app: &App, client: &Client) -> Result<u8, Failure> {
     let nodes = list(client, NODES).await?;
     let mut services = list(client, SERVICES).await?;
     services.sort_by(|a, b| natural::compare(text(&a["Spec"]["Name"]), text(&b["Spec"]["Name"])));
-    let all_clear = all_clear(&services, nodes.len());
+    let all_clear = skep_explain::all_clear(&services, nodes.len());
+    let without_standby = skep_explain::without_standby(&services).map(|line| line + "\n").unwrap_or_default();
     let names = Names::new(services.iter().map(id_and_name), &nodes);
     let troubled = list(client, TROUBLED_TASKS).await?;
     let mut services = skep_explain::troubled(services, &troubled, &nodes, now());
@@ -176,7 +161,8 @@ async fn all(app: &App, client: &Client) -> Result<u8, Failure> {
         tasks = with_occupants(client, tasks, &nodes).await?;
     }
     let found = skep_explain::problems(&services, Swarm { nodes: &nodes, tasks: &tasks }, &names, now());
-    let warnings = further + &entry::all_warnings(app).await + &standstill(client).await?;
+    let (of_entry, without_authority) = entry::all_warnings(app).await;
+    let warnings = further + &without_standby + &of_entry + &standstill(client).await?;
     if found.is_empty() && warnings.is_empty() {
         print(&all_clear)?;
     }
@@ -185,6 +171,8 @@ async fn all(app: &App, client: &Client) -> Result<u8, Failure> {
     print(&hosts::failed_probe(app, &tasks).await.unwrap_or_default())?;
     print(&warnings)?;
     print(&full_disks(app, &troubled).await)?;
+    // This is no problem if another proxy has the certificates.
+    print(&without_authority.map(|line| line + "\n").unwrap_or_default())?;
     Ok(0)
 }
 
@@ -262,21 +250,12 @@ async fn explain(app: &App, client: &Client, matches: &Matches) -> Result<u8, Fa
 mod tests {
     use serde_json::json;
 
-    use super::{all_clear, full_disk};
+    use super::full_disk;
 
     #[test]
     fn full_disk_is_found_among_the_warnings() {
         let info = json!({"Name": "w1", "Warnings": ["WARNING: other", "WARNING: The disk of /data is full"]});
         assert_eq!(full_disk(&info).as_deref(), Some("w1: The disk of /data is full"));
         assert_eq!(full_disk(&json!({"Warnings": null})), None);
-    }
-
-    #[test]
-    fn starting_service_is_not_said_to_run() {
-        let service = |name: &str, mode: &str, running: u64| json!({"Spec": {"Name": name, "Mode": {mode: {}}}, "ServiceStatus": {"RunningTasks": running, "DesiredTasks": 1}});
-        let mut services = vec![service("web", "Replicated", 1), service("cron", "ReplicatedJob", 0)];
-        assert!(all_clear(&services, 3).starts_with("No problems: all services run (2)"));
-        services.push(service("db", "Replicated", 0));
-        assert_eq!(all_clear(&services, 3), "No problems so far, but tasks of db are still starting.\n");
     }
 }
