@@ -42,7 +42,6 @@ pub(crate) async fn list(State(app): State<ApiState>) -> Handled {
 
 async fn listed(app: &ApiState, name: String, configs: &[Arc<StoredFile>]) -> Handled<ListedStack> {
     let Stack { versions, .. } = read(app, &name, configs).await?;
-    let is_complete = |version: &&StackVersion| matches!(version.state, None | Some(DeployState::Succeeded));
     let mut errors = Vec::new();
     if versions.last().is_some_and(StackVersion::has_failed) {
         match deploys::call(app, name.clone(), DeployRequest::Get).await {
@@ -52,7 +51,12 @@ async fn listed(app: &ApiState, name: String, configs: &[Arc<StoredFile>]) -> Ha
             Err(error) => return Err(error),
         }
     }
-    Ok(ListedStack { name, current: versions.iter().rfind(is_complete).map(brief), latest: versions.last().map(brief), errors })
+    Ok(ListedStack { name, current: current(&versions).map(brief), latest: versions.last().map(brief), errors })
+}
+
+/// Returns the latest version whose deploy is complete.
+pub(super) fn current(versions: &[StackVersion]) -> Option<&StackVersion> {
+    versions.iter().rfind(|version| matches!(version.state, None | Some(DeployState::Succeeded)))
 }
 
 /// Lists the deploys of a stack.

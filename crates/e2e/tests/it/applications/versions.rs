@@ -77,6 +77,15 @@ fn stack_of_another_client_is_adopted_and_versions_name_their_commit() {
         let _ = shop.skep(&format!("stack {command} shop")).ok();
     }
     assert_eq!(history(&shop, "{{.Deploy}}={{.Author}}={{.Commit}}"), [format!("2=ann={commit}"), "1==".to_owned()]);
+
+    shop.write("compose.yaml", &service.replace("KILL}", "KILL, volumes: ['data:/data']}\nvolumes: {data: {}}"));
+    git("commit -a -m second");
+    let _ = shop.skep("up --pull never --yes").ok();
+    let _ = shop.skep("protect").ok();
+    let commit = git("rev-parse --short=12 HEAD");
+    assert_eq!(history(&shop, "{{.Deploy}}={{.Commit}}")[..2], [format!("4={commit}"), format!("3={commit}")]);
+    let why = shop.skep("why").ok();
+    assert!(why.contains("without the standby that they should have: shop_web"), "{why}");
 }
 
 #[test]
