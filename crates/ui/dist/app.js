@@ -1938,6 +1938,10 @@ function HostLink({ address, plain }) {
 }
 // src/volumes/model.ts
 var volumeTitle = (volume) => volume.Directory?.replace(/^.{12,}((\/[^/]+){2})$/, "…$1") ?? volume.Name;
+var MISSING_STANDBY = {
+	kind: "waiting",
+	text: "is missing"
+};
 function backupState(backup, now) {
 	if (!backup) return {
 		kind: "waiting",
@@ -2033,14 +2037,16 @@ function volumesOf(records, services, nodes, now) {
 			standby: users.flatMap((s) => s.Standbys ?? []).find((s) => s.Volumes.includes(record.Name)),
 			move: users.map((s) => s.VolumeMove).find((m) => m?.Volumes.includes(record.Name) && !hasEnded(m))
 		};
+		const wantsStandby = users.some((s) => label(s, "skep.volume.copies") === "2" && at(s.Spec, "Mode", "Replicated", "Replicas") !== 0);
+		const copy = parts.standby ? standbyState(parts.standby, (id) => nodes.get(id)?.Name ?? "a removed node", now) : wantsStandby ? MISSING_STANDBY : void 0;
 		return {
 			...record,
 			...parts,
-			...condition(record, parts.backup, parts.standby, nodes, now)
+			...condition(record, parts.backup, copy, nodes, now)
 		};
 	});
 }
-function condition(record, backup, standby, nodes, now) {
+function condition(record, backup, copy, nodes, now) {
 	if (record.Services.length === 0) return {
 		kind: "off",
 		text: "no service uses it"
@@ -2055,7 +2061,6 @@ function condition(record, backup, standby, nodes, now) {
 		text: `its files are missing on ${holder?.Name}`
 	};
 	const saved = backupState(backup, now);
-	const copy = standby && standbyState(standby, (id) => nodes.get(id)?.Name ?? "a removed node", now);
 	const states = [{
 		kind: saved.kind,
 		text: backup ? `backup: ${saved.text}` : "no backup"
@@ -2349,6 +2354,7 @@ function compare(a, b) {
 }
 var COLLATOR = new Intl.Collator("en", { numeric: true });
 // src/home/model.ts
+var BLIND = 60;
 var bySeverity = (a, b) => SEVERITY.indexOf(a.kind) - SEVERITY.indexOf(b.kind);
 var DEPLOY_KINDS = {
 	running: "starting",
@@ -2368,7 +2374,7 @@ function risks(volumes, services) {
 		text: "a bind mount, without backup or standby"
 	}))].sort(bySeverity);
 }
-function applications(store, { hosts = [], volumes = [], stacks = [] }, now) {
+function applications(store, { hosts = [], volumes = [], stacks = [], services = [] }, now) {
 	const deploys = new Map(stacks.map((stack) => [stack.Name, stack]));
 	const [byKey, byService] = [new Map(), new Map()];
 	for (const service of store.Services.values()) {
@@ -2393,13 +2399,23 @@ function applications(store, { hosts = [], volumes = [], stacks = [] }, now) {
 	}
 	for (const host of hosts) byService.get(host.service)?.hosts.push(host);
 	for (const volume of volumes) for (const user of new Set(volume.Services.map((name) => byService.get(name)))) user?.volumes.push(volume);
+	for (const { ID, Scale } of services) {
+		const [service, note] = [store.Services.get(ID), Scale?.Note];
+		if (!service || note?.Reason !== "no-readings" || now - seconds(note.Since) < BLIND) continue;
+		const text = `autoscaling has had no readings for ${duration(now - seconds(note.Since))}${note.Cause ? `: ${note.Cause}` : ""}`;
+		byService.get(service.Name)?.problems.push({
+			kind: "waiting",
+			subject: { service },
+			text
+		});
+	}
 	const all = [...byKey.values()];
 	for (const application of all) complete(application, store, now);
 	const rank = (a) => bad(a.kind) ? SEVERITY.indexOf(a.kind) : SEVERITY.length + (a.risks.length > 0 ? 0 : 1);
 	return all.sort((a, b) => rank(a) - rank(b) || Number(b.isStack) - Number(a.isStack) || compare(a.name, b.name));
 }
 function complete(application, store, now) {
-	const kinds = [DEPLOY_KINDS[application.deploys?.Latest?.State ?? ""] ?? "off"];
+	const kinds = [DEPLOY_KINDS[application.deploys?.Latest?.State ?? ""] ?? "off", ...application.problems.map((problem) => problem.kind)];
 	for (const service of application.services) {
 		const summary = store.summary(service.ID);
 		const problem = serviceProblem(service, summary, now);
@@ -2421,7 +2437,7 @@ function outcome({ State, Restores }) {
 		running: "in progress",
 		reverting: "failed, rolling back",
 		failed: "failed",
-		succeeded: Restores ? `rolled back to ${Restores}` : "succeeded"
+		succeeded: Restores ? `version ${Restores} restored` : "succeeded"
 	};
 	return {
 		kind: DEPLOY_KINDS[State] ?? (State ? "running" : "off"),
@@ -2555,7 +2571,7 @@ function Needed() {
 		text: (names || "Any single host may fail") + (value?.Unchecked ? ` (${value.Unchecked} not checked)` : ""),
 		link: href("failures"),
 		findings: needed.map((n) => ({
-			name: n.Hostname,
+			name: `If ${n.Hostname} fails`,
 			link: href("nodes", n.Hostname),
 			text: n.Problems[0]?.Text ?? ""
 		}))
@@ -2585,6 +2601,7 @@ function useApplications() {
 		usePolled("/skep/v1/stacks")
 	];
 	const sources = {
+		services: useServices().value,
 		hosts: hosts.value,
 		volumes: volumes.error ? void 0 : volumes.value,
 		stacks: stacks.error ? void 0 : stacks.value
@@ -2821,6 +2838,13 @@ var UPDATES = {
 	rollback_paused: ["failed", "rollback paused"],
 	rollback_completed: ["waiting", "rolled back"]
 };
+var NODE_CHANGES = {
+	drain: "is being drained",
+	pause: "is paused",
+	manager: "is now a manager",
+	worker: "is now a worker",
+	changed: "has changed"
+};
 var imageName = (image) => image.replace(/@.*/, "").replace(/.*\//, "");
 var attributesOf = (event) => event.Actor?.Attributes ?? {};
 var timeOf = (event) => (event.timeNano ?? 0) / 1e9;
@@ -2885,7 +2909,7 @@ function ofNode(a) {
 	const next = a["availability.new"] ?? a["role.new"] ?? "changed";
 	return [
 		"running",
-		`is now ${next}`,
+		NODE_CHANGES[next] ?? `is now ${next}`,
 		next
 	];
 }

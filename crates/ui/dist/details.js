@@ -3134,10 +3134,19 @@ function Runs({ row, service }) {
 				class: "d-table",
 				"aria-label": "Runs",
 				children: [a("thead", { children: a("tr", { children: [
-					a("th", { children: "Due" }),
-					a("th", { children: "Reason" }),
-					a("th", { children: "Outcome" }),
-					a("th", { children: "Took" })
+					a("th", { children: "Due, in your time zone" }),
+					a("th", {
+						class: "d-whole",
+						children: "Reason"
+					}),
+					a("th", {
+						class: "d-whole",
+						children: "Outcome"
+					}),
+					a("th", {
+						class: "d-whole",
+						children: "Took"
+					})
 				] }) }), a("tbody", { children: Runs.toReversed().map((run, i) => a("tr", { children: [
 					a("td", { children: [moment$1(seconds(run.DueAt)), run.Until && ` to ${moment$1(seconds(run.Until))}`] }),
 					a("td", {

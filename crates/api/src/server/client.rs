@@ -32,6 +32,8 @@ pub(crate) fn name(peer: &ClientIdentity, headers: &HeaderMap) -> String {
     match program.split(['/', ' ']).next().unwrap_or_default() {
         "" => "unknown".to_owned(),
         "Docker-Client" => "docker".to_owned(),
+        // Every browser has this name.
+        "Mozilla" => "page".to_owned(),
         other => other.to_owned(),
     }
 }
@@ -52,6 +54,7 @@ mod tests {
         assert_eq!(name(ConnectionOrigin::Page, "0a1b", "Mozilla/5.0 (X11)"), "page 0a1b");
         assert_eq!(name(ConnectionOrigin::Local, "", "Docker-Client/27.0.1 (linux)"), "docker");
         assert_eq!(name(ConnectionOrigin::Local, "", "docker-sdk-python/7.1.0"), "docker-sdk-python");
+        assert_eq!(name(ConnectionOrigin::Local, "", "Mozilla/5.0 (X11)"), "page");
         assert_eq!(name(ConnectionOrigin::Local, "", ""), "unknown");
     }
 

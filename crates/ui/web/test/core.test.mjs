@@ -80,6 +80,21 @@ test("applications that need attention come first, and services without a stack 
   assert.deepEqual(lines, ["b true failed", "d true failed pg", "c true running /srv/db", "a true running 8080 53/udp", "a false running"]);
 });
 
+test("a missing standby and autoscaling without readings need attention", async () => {
+  const { volumesOf } = await load("volumes/model.ts");
+  const state = (copies, Replicas) => {
+    const Spec = { Name: "db", Labels: { "skep.volume.copies": copies }, Mode: { Replicated: { Replicas } } };
+    const db = { Spec, Backup: { Volumes: { pg: { Last: { Time: "1970-01-01T00:00:00Z" } } } } };
+    return volumesOf([{ Name: "pg", NodeID: "", Services: ["db"] }], [db], new Map(), 200)[0].text;
+  };
+  assert.deepEqual([state("2", 1), state("2", 0), state("1", 1)], ["the standby is missing", "", ""]);
+
+  const s = new Store();
+  s.load({ Index: 1, Swarm: { State: "active" }, Services: [{ ID: "web", Name: "web", Replicas: 1 }], Tasks: [task("t1", { Service: "web" })] });
+  const services = [{ ID: "web", Scale: { Note: { Reason: "no-readings", Since: "1970-01-01T00:03:00Z" } } }];
+  assert.deepEqual([200, 300].map((time) => applications(s, { services }, time)[0].kind), ["running", "waiting"]);
+});
+
 test("only the tasks of a job's present run count", () => {
   const done = { State: "complete", Desired: "complete" };
   const state = (tasks, Iteration) => {

@@ -406,6 +406,8 @@ test("the terminal runs a shell, follows the size of its window, and says when t
   await page.keyboard.type("size\r");
   await rows.getByText(/^\d+x\d+/).nth(1).waitFor();
   assert.notEqual(await rows.getByText(/^\d+x\d+/).nth(1).innerText(), before);
+  const [screen, window] = [await page.locator(".xterm-screen").boundingBox(), page.viewportSize()];
+  assert.ok(screen.x + screen.width <= window.width && screen.y + screen.height <= window.height, "no row or column is cut off");
   await shot(page, "terminal");
   await page.context().grantPermissions(["clipboard-read", "clipboard-write"]);
   const word = await rows.getByText("hello: not found").boundingBox();

@@ -35,6 +35,9 @@ const UPDATES: Record<string, [kind: Kind, text: string]> = {
   rollback_completed: ["waiting", "rolled back"],
 };
 
+/** New availabilities and roles of a node in words. */
+const NODE_CHANGES: Record<string, string> = { drain: "is being drained", pause: "is paused", manager: "is now a manager", worker: "is now a worker", changed: "has changed" };
+
 /** `registry.example/shop/web:2@sha256:…` is `web:2`. */
 const imageName = (image: string) => image.replace(/@.*/, "").replace(/.*\//, "");
 const attributesOf = (event: SwarmEvent) => event.Actor?.Attributes ?? {};
@@ -62,7 +65,7 @@ function ofNode(a: Attributes): Words {
   if (a["network.new"]) return a["network.new"] === "ok" ? ["running", "is no longer cut off", ""] : ["lost", "is cut off from most other nodes", "cut off"];
   if (a["disk.new"]) return a["disk.new"] === "full" ? ["failed", "its disk is full", "disk full"] : ["running", "its disk has space again", ""];
   const next = a["availability.new"] ?? a["role.new"] ?? "changed";
-  return ["running", `is now ${next}`, next];
+  return ["running", NODE_CHANGES[next] ?? `is now ${next}`, next];
 }
 
 function words({ Type, Action }: SwarmEvent, a: Attributes): Words {

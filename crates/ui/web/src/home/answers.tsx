@@ -98,7 +98,7 @@ function Needed() {
     kind: needed.length > 0 ? "waiting" : "running",
     text: (names || "Any single host may fail") + (value?.Unchecked ? ` (${value.Unchecked} not checked)` : ""),
     link: href("failures"),
-    findings: needed.map((n) => ({ name: n.Hostname, link: href("nodes", n.Hostname), text: n.Problems[0]?.Text ?? "" })),
+    findings: needed.map((n) => ({ name: `If ${n.Hostname} fails`, link: href("nodes", n.Hostname), text: n.Problems[0]?.Text ?? "" })),
   };
   return <Card question="Which host may not fail?" error={error} answer={value && answer} />;
 }

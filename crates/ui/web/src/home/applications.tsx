@@ -10,7 +10,7 @@ import { hostHref, isOnlyPlain, useHosts } from "../hosts/rows.ts";
 import { Ago, useNow } from "../parts/ago.tsx";
 import { Mark } from "../parts/mark.tsx";
 import { ProblemLines } from "../parts/problems.tsx";
-import { PreviewNote } from "../service/traits.tsx";
+import { PreviewNote, useServices } from "../service/traits.tsx";
 import { useVolumes } from "../volumes/rows.ts";
 import { applications, outcome, safety, type Application, type ListedStack } from "./model.ts";
 
@@ -24,8 +24,9 @@ export function useApplications() {
   const version = useStore("Services", "Tasks");
   const now = useNow();
   const [hosts, volumes, stacks] = [useHosts(), useVolumes(), usePolled<ListedStack[]>("/skep/v1/stacks")];
+  const services = useServices().value;
   // An earlier good answer must not hide that the present one is unknown.
-  const sources = { hosts: hosts.value, volumes: volumes.error ? undefined : volumes.value, stacks: stacks.error ? undefined : stacks.value };
+  const sources = { services, hosts: hosts.value, volumes: volumes.error ? undefined : volumes.value, stacks: stacks.error ? undefined : stacks.value };
   const all = useThrottled(() => applications(store, sources, now), version, [...Object.values(sources), Math.floor(now)]);
   return { all, now, hasData: !!sources.volumes, error: stacks.error || volumes.error || hosts.error };
 }

@@ -6,6 +6,7 @@ import type { Service } from "../core/rows.ts";
 import type { Store } from "../core/store.ts";
 import { bad, SEVERITY, type Kind } from "../core/summary.ts";
 import type { HostRow } from "../hosts/rows.ts";
+import type { FullService } from "../service/full.ts";
 import { volumeTitle, type State, type Volume } from "../volumes/model.ts";
 
 /** A deploy without its services. */
@@ -54,7 +55,11 @@ export interface Sources {
   hosts?: readonly HostRow[] | undefined;
   volumes?: readonly Volume[] | undefined;
   stacks?: readonly ListedStack[] | undefined;
+  services?: readonly FullService[] | undefined;
 }
+
+/** Seconds without readings after which autoscaling has failed, as in `skep why`. */
+const BLIND = 60;
 
 const bySeverity = (a: { kind: Kind }, b: { kind: Kind }) => SEVERITY.indexOf(a.kind) - SEVERITY.indexOf(b.kind);
 const DEPLOY_KINDS: Record<string, Kind> = { running: "starting", reverting: "failed", failed: "failed" };
@@ -69,7 +74,7 @@ export function risks(volumes: readonly Volume[], services: Iterable<Service>): 
 }
 
 /** All applications. Those that need attention come first, then the stacks. */
-export function applications(store: Store, { hosts = [], volumes = [], stacks = [] }: Sources, now: number): Application[] {
+export function applications(store: Store, { hosts = [], volumes = [], stacks = [], services = [] }: Sources, now: number): Application[] {
   const deploys = new Map(stacks.map((stack) => [stack.Name, stack]));
   const [byKey, byService] = [new Map<string, Application>(), new Map<string, Application>()];
   for (const service of store.Services.values()) {
@@ -85,6 +90,12 @@ export function applications(store: Store, { hosts = [], volumes = [], stacks = 
   }
   for (const host of hosts) byService.get(host.service)?.hosts.push(host);
   for (const volume of volumes) for (const user of new Set(volume.Services.map((name) => byService.get(name)))) user?.volumes.push(volume);
+  for (const { ID, Scale } of services) {
+    const [service, note] = [store.Services.get(ID), Scale?.Note];
+    if (!service || note?.Reason !== "no-readings" || now - seconds(note.Since) < BLIND) continue;
+    const text = `autoscaling has had no readings for ${duration(now - seconds(note.Since))}${note.Cause ? `: ${note.Cause}` : ""}`;
+    byService.get(service.Name)?.problems.push({ kind: "waiting", subject: { service }, text });
+  }
   const all = [...byKey.values()];
   for (const application of all) complete(application, store, now);
   const rank = (a: Application) => (bad(a.kind) ? SEVERITY.indexOf(a.kind) : SEVERITY.length + (a.risks.length > 0 ? 0 : 1));
@@ -92,7 +103,7 @@ export function applications(store: Store, { hosts = [], volumes = [], stacks = 
 }
 
 function complete(application: Application, store: Store, now: number): void {
-  const kinds: Kind[] = [DEPLOY_KINDS[application.deploys?.Latest?.State ?? ""] ?? "off"];
+  const kinds: Kind[] = [DEPLOY_KINDS[application.deploys?.Latest?.State ?? ""] ?? "off", ...application.problems.map((problem) => problem.kind)];
   for (const service of application.services) {
     const summary = store.summary(service.ID);
     const problem = serviceProblem(service, summary, now);
@@ -114,7 +125,7 @@ function complete(application: Application, store: Store, now: number): void {
 
 /** The result of a deploy in a word. */
 export function outcome({ State, Restores }: Version): State {
-  const words: Record<string, string> = { running: "in progress", reverting: "failed, rolling back", failed: "failed", succeeded: Restores ? `rolled back to ${Restores}` : "succeeded" };
+  const words: Record<string, string> = { running: "in progress", reverting: "failed, rolling back", failed: "failed", succeeded: Restores ? `version ${Restores} restored` : "succeeded" };
   // The managers know no result for changes that a client has made one by one.
   return { kind: DEPLOY_KINDS[State] ?? (State ? "running" : "off"), text: words[State] ?? "changed" };
 }

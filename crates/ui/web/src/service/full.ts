@@ -50,7 +50,7 @@ export interface Scale {
   Asleep?: boolean;
   Changes?: { At: string; From: number; To: number; Cause: string }[];
   Reduction?: { At: string; Replicas: number; Cause: string };
-  Note?: { Reason: string; Replicas?: number; Cause?: string };
+  Note?: { Reason: string; Replicas?: number; Cause?: string; Since?: string };
 }
 
 export interface FullService extends Inspected {

@@ -30,7 +30,7 @@ export function Runs({ row, service }: { row: Service; service: FullService | un
       {StuckSince && <p class="failed">The present run seems to hang since {moment(seconds(StuckSince))}. Run now replaces it.</p>}
       {Runs.length === 0 ? <p class="soft">The job has not run yet.</p> : (
         <table class="d-table" aria-label="Runs">
-          <thead><tr><th>Due</th><th>Reason</th><th>Outcome</th><th>Took</th></tr></thead>
+          <thead><tr><th>Due, in your time zone</th><th class="d-whole">Reason</th><th class="d-whole">Outcome</th><th class="d-whole">Took</th></tr></thead>
           <tbody>
             {Runs.toReversed().map((run, i) => (
               <tr key={i}>

@@ -49,6 +49,8 @@ export interface Volume extends VolumeRecord, State {
   move: Move | undefined;
 }
 
+const MISSING_STANDBY: State = { kind: "waiting", text: "is missing" };
+
 export function backupState(backup: Backup | undefined, now: number): State {
   if (!backup) return { kind: "waiting", text: "none" };
   const age = backup.Last && `${duration(now - seconds(backup.Last.Time))} ago`;
@@ -105,18 +107,19 @@ export function volumesOf(records: readonly VolumeRecord[], services: readonly F
       standby: users.flatMap((s) => s.Standbys ?? []).find((s) => s.Volumes.includes(record.Name)),
       move: users.map((s) => s.VolumeMove).find((m) => m?.Volumes.includes(record.Name) && !hasEnded(m)),
     };
-    return { ...record, ...parts, ...condition(record, parts.backup, parts.standby, nodes, now) };
+    const wantsStandby = users.some((s) => label(s, "skep.volume.copies") === "2" && at(s.Spec, "Mode", "Replicated", "Replicas") !== 0);
+    const copy = parts.standby ? standbyState(parts.standby, (id) => nodes.get(id)?.Name ?? "a removed node", now) : wantsStandby ? MISSING_STANDBY : undefined;
+    return { ...record, ...parts, ...condition(record, parts.backup, copy, nodes, now) };
   });
 }
 
 /** The most serious problem of a volume. A standby is no backup: it also copies mistakes. */
-function condition(record: VolumeRecord, backup: Backup | undefined, standby: Standby | undefined, nodes: ReadonlyMap<string, Node>, now: number): State {
+function condition(record: VolumeRecord, backup: Backup | undefined, copy: State | undefined, nodes: ReadonlyMap<string, Node>, now: number): State {
   if (record.Services.length === 0) return { kind: "off", text: "no service uses it" };
   const holder = nodes.get(record.NodeID);
   if (record.NodeID && holder?.State !== "ready") return { kind: "lost", text: holder ? `its node ${holder.Name} is ${holder.State}` : "its node was removed" };
   if (record.Missing) return { kind: "failed", text: `its files are missing on ${holder?.Name}` };
   const saved = backupState(backup, now);
-  const copy = standby && standbyState(standby, (id) => nodes.get(id)?.Name ?? "a removed node", now);
   const states = [{ kind: saved.kind, text: backup ? `backup: ${saved.text}` : "no backup" }, ...(copy ? [{ kind: copy.kind, text: `the standby ${copy.text}` }] : [])];
   return states.find((s) => s.kind === "failed") ?? states.find((s) => s.kind !== "running") ?? { kind: "running", text: "" };
 }
