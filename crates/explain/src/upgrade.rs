@@ -24,7 +24,7 @@ Not checked:
   - Compose files. Run `skep up --dry-run` in each project once its manager is upgraded.
   - Firewalls and translated private addresses. Run `skep network doctor` after the upgrade.
   - Images, daemon.json, containers outside of services, the swarm socket, and your scripts.
-  All changes are listed in docs/reference/changes.md.
+  All changes are listed in docs/reference/changes.md of Skep's sources.
 ";
 
 /// The objects of a swarm, as the API lists them.

@@ -156,7 +156,7 @@ pub(super) const CHANGES: &[Change] = &[
     },
     Change {
         effect: "`skep up` starts new tasks first wherever they can overlap, also in services without ports and host names",
-        advice: "give schedulers and other programs that must never run twice `deploy.update_config.order: stop-first`",
+        advice: "give schedulers and other programs that must never run twice `deploy.update_config.order: stop-first`, unless they have it",
         subject: Subject::NextUp(will_overlap),
     },
     Change {

@@ -51,7 +51,7 @@ fn next_step(installed: Result<Installed, String>, quorum_risk: Option<String>) 
         (Ok(Installed::Same), None) => "is up to date".to_owned(),
         (Ok(Installed::Other), None) => "would be upgraded".to_owned(),
         (Ok(Installed::Package), None) => "has Skep from a package: upgrade it with the package manager".to_owned(),
-        (Err(cause), None) => format!("cannot be upgraded from here: {cause}"),
+        (Err(cause), None) => format!("cannot be upgraded from here: {cause}. Correct this, or upgrade it on the host"),
     }
 }
 
@@ -79,7 +79,10 @@ mod tests {
     fn only_a_reachable_host_without_a_package_would_be_upgraded() {
         assert_eq!(next_step(Ok(Installed::Other), None), "would be upgraded");
         assert!(next_step(Ok(Installed::Package), None).contains("package manager"));
-        assert_eq!(next_step(Err("ssh: refused".to_owned()), None), "cannot be upgraded from here: ssh: refused");
+        assert_eq!(
+            next_step(Err("ssh: refused".to_owned()), None),
+            "cannot be upgraded from here: ssh: refused. Correct this, or upgrade it on the host"
+        );
         assert_eq!(next_step(Ok(Installed::Other), Some("no quorum".to_owned())), "must wait: no quorum");
     }
 }
