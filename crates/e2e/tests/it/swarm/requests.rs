@@ -147,7 +147,12 @@ fn requests_survive_updates_restarts_upgrades_and_lost_managers() {
     survive("no manager", &|| {
         bed.stop_daemon("manager");
         let task = bed.containers("worker1").pop().expect("a task");
-        let _ = bed.docker("worker1", &["stop", &task]).ok();
+        // The program ends without answering the connections that it has just accepted. The entry does not repeat their requests, because
+        // one of them may have caused the end. So the task first refuses new connections, as servers do.
+        let refuse = "add table inet end; add chain inet end in { type filter hook input priority 0; }; \
+                      add rule inet end in iifname != lo tcp flags syn reject with tcp reset";
+        let enter = format!("nsenter --net --target $(docker inspect -f '{{{{.State.Pid}}}}' {task})");
+        let _ = bed.sh("worker1", &format!("{enter} nft '{refuse}' && docker stop {task}")).ok();
     });
 }
 
