@@ -46,7 +46,7 @@ impl Core {
         }
         sandbox.endpoints.push(endpoint);
         sandbox.request.networks.push(requested.clone());
-        self.update_gwbridge(&mut sandbox)?;
+        self.update_gwbridge(&mut sandbox, &[])?;
         self.route(&mut sandbox.endpoints);
         self.update_ports(&mut sandbox)?;
         match self.apply_sandbox(sandbox) {
@@ -68,7 +68,7 @@ impl Core {
         }
         sandbox.request.networks.retain(|n| n.network != network);
         let gone: Vec<SandboxEndpoint> = sandbox.endpoints.extract_if(.., |e| named(e)).collect();
-        self.update_gwbridge(&mut sandbox)?;
+        self.update_gwbridge(&mut sandbox, &gone)?;
         self.route(&mut sandbox.endpoints);
         self.update_ports(&mut sandbox)?;
         match self.apply_sandbox(sandbox) {
@@ -93,8 +93,8 @@ impl Core {
     }
 
     /// Adds `docker_gwbridge` to a container that needs it to reach other networks from an overlay network, and removes
-    /// it when it is no longer needed.
-    fn update_gwbridge(&mut self, sandbox: &mut Sandbox) -> Result<(), NetError> {
+    /// it when it is no longer needed. `gone` are the interfaces that the same change removes.
+    fn update_gwbridge(&mut self, sandbox: &mut Sandbox, gone: &[SandboxEndpoint]) -> Result<(), NetError> {
         let internal = |e: &SandboxEndpoint| match e.is_overlay() {
             true => self.overlay_view(&e.network_id).is_none_or(|v| v.internal),
             false => self.networks.get(&e.network_id).is_none_or(|n| n.spec.internal),
@@ -107,13 +107,16 @@ impl Core {
             bridged |= !e.needs_gateway();
         }
         let stands = sandbox.endpoints.iter().any(gate);
+        let is_requested = sandbox.request.networks.iter().any(|n| self.find(&n.network).is_ok_and(|n| n.name == GWBRIDGE));
         let needed = sandbox.request.ingress_address.is_some() || (overlay && !bridged);
         if needed && !stands {
             let gateway = self.gwbridge()?;
             let requested = NetworkRequest::default();
-            let endpoint = self.local_endpoint(&sandbox.request, &gateway, &requested, &sandbox.endpoints)?;
+            // With the names of a removed interface, the new one would count as configured already.
+            let others = [&sandbox.endpoints[..], gone].concat();
+            let endpoint = self.local_endpoint(&sandbox.request, &gateway, &requested, &others)?;
             sandbox.endpoints.push(endpoint);
-        } else if !overlay && stands && (sandbox.ports.is_empty() || sandbox.endpoints.len() == 1) {
+        } else if !overlay && stands && !is_requested && (sandbox.ports.is_empty() || !bridged) {
             sandbox.endpoints.retain(|e| !gate(e));
         }
         Ok(())

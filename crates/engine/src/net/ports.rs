@@ -54,9 +54,10 @@ impl FromIterator<PublishedPort> for Taken {
 }
 
 impl Core {
-    /// Reserves the host ports of a container with its first bridge network, and releases them with its last one.
+    /// Reserves the host ports of a container with its first bridge network that is not internal, and releases them with its last one.
     pub(super) fn update_ports(&self, sandbox: &mut Sandbox) -> Result<(), NetError> {
-        if sandbox.endpoints.iter().all(|e| e.bridge.is_empty()) {
+        let is_internal = |id: &String| self.networks.get(id).is_none_or(|network| network.spec.internal);
+        if sandbox.endpoints.iter().all(|e| e.bridge.is_empty() || is_internal(&e.network_id)) {
             sandbox.ports.clear();
         } else if sandbox.ports.is_empty() && !sandbox.request.ports.is_empty() {
             let ports = self.bound(sandbox);

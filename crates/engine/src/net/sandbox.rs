@@ -57,11 +57,12 @@ impl Core {
             resolver: None,
             request,
         };
-        self.update_ports(&mut sandbox)?;
-        if sandbox.ports.is_empty() && !sandbox.request.ports.is_empty() {
+        // Compose files give ports to services on internal networks, and connect other networks later.
+        if sandbox.endpoints.iter().all(|e| e.bridge.is_empty()) && !sandbox.request.ports.is_empty() {
             let text = "published ports need a bridge network that is not internal. Attach the container to one";
             return Err(NetError::Invalid(text.to_owned()));
         }
+        self.update_ports(&mut sandbox)?;
         let made = self.build(&mut sandbox);
         if made.is_err() {
             // Report the first error; the cleanup logs its own.

@@ -245,7 +245,7 @@ fn successor_on_an_overlay_network_answers_alone() {
 #[test]
 fn published_port_follows_its_container_from_network_to_network() {
     needs!();
-    let bed = Testbed::bare(1, &[]);
+    let bed = Testbed::swarm(1, 1);
     bed.load_demo("ws:1.0", "1.0");
     let d = |line: &str| bed.d("manager", line);
     let run = |name: &str, options: &str| d(&format!("run -d --name {name} --hostname {name} {options} ws:1.0")).ok();
@@ -276,4 +276,25 @@ fn published_port_follows_its_container_from_network_to_network() {
     let _ = d("rm -f second").ok();
     let _ = d("network connect bridge first").ok();
     assert_answers("first");
+
+    let kinds =
+        [("wide", "-d overlay --attachable"), ("shut", "--internal"), ("wideshut", "-d overlay --attachable --internal")];
+    for (name, options) in kinds {
+        let _ = d(&format!("network create {options} {name}")).ok();
+    }
+    // Each kind of network follows each other one.
+    let way = "bridge wide shut wideshut bridge shut wide wideshut wide bridge wideshut shut bridge";
+    for (from, to) in way.split(' ').zip(way.split(' ').skip(1)) {
+        let _ = d(&format!("network connect {to} first")).ok();
+        let _ = d(&format!("network disconnect {from} first")).ok();
+        if to.ends_with("shut") {
+            assert_eq!(d("port first").ok(), "", "from {from} to {to}");
+            assert!(within(&host, || web::get("::1", PUBLISHED)).is_err(), "from {from} to {to}");
+        } else {
+            assert_answers("first");
+        }
+        let routes = std::fs::read_to_string(format!("/proc/{}/net/route", pid(&bed, "manager", "first"))).expect("it runs");
+        let has_default = routes.lines().any(|route| route.split('\t').nth(1) == Some("00000000"));
+        assert_eq!(has_default, !to.ends_with("shut"), "from {from} to {to}: {routes}");
+    }
 }
