@@ -34,8 +34,8 @@ pub(super) struct Inventory<'a> {
     networks_by_id: BTreeMap<&'a str, &'a Value>,
     /// Names of the services that have host names.
     routed: BTreeSet<&'a str>,
-    /// The stacks that have an alias, by network and alias.
-    stacks_by_alias: BTreeMap<(&'a str, &'a str), BTreeSet<&'a str>>,
+    /// The networks and stacks in which a service has the same alias as one of another stack.
+    ambiguous: BTreeSet<(&'a str, &'a str)>,
 }
 
 impl<'a> Inventory<'a> {
@@ -46,6 +46,9 @@ impl<'a> Inventory<'a> {
                 stacks_by_alias.entry(alias).or_default().extend(stack(service));
             }
         }
+        let shared = stacks_by_alias.into_iter().filter(|(_, stacks)| stacks.len() > 1);
+        let ambiguous =
+            shared.flat_map(|((network, _), stacks)| stacks.into_iter().map(move |stack| (network, stack))).collect();
         Self {
             swarm: objects.swarm,
             nodes: objects.nodes,
@@ -53,7 +56,7 @@ impl<'a> Inventory<'a> {
             tasks_by_service: grouped(objects.tasks, "ServiceID"),
             networks_by_id: objects.networks.iter().map(|network| (text(network, "/Id"), network)).collect(),
             routed: objects.hosts.iter().map(|host| host.service.as_str()).collect(),
-            stacks_by_alias,
+            ambiguous,
         }
     }
 }
@@ -296,10 +299,10 @@ fn has_privileged_hook(service: &Value, _: &Inventory<'_>) -> bool {
         && items(&host["PostStart"]).chain(items(&host["PreStop"])).any(|hook| hook["Privileged"] == true)
 }
 
-/// True if a service of another stack has one of its aliases on a common network.
+/// True if a service can call a name that its own stack shares with another one.
 fn shares_a_name(service: &Value, all: &Inventory<'_>) -> bool {
-    stack(service).is_some()
-        && aliases(service).any(|alias| all.stacks_by_alias.get(&alias).is_some_and(|stacks| stacks.len() > 1))
+    let mut networks = items(&template(service)["Networks"]).map(|attachment| text(attachment, "/Target"));
+    stack(service).is_some_and(|stack| networks.any(|network| all.ambiguous.contains(&(network, stack))))
 }
 
 /// True if a running task publishes other ports on its node than the spec names, and no update will replace it.

@@ -182,8 +182,11 @@ fn name_is_shared_only_by_stacks_on_one_network() {
         let networks = json!([{"Target": network, "Aliases": [alias]}]);
         service(stack, &[("Labels/com.docker.stack.namespace", json!(stack)), ("TaskTemplate/Networks", networks)])
     };
-    let services = vec![db("b", "open", "db"), db("a", "open", "db"), db("c", "closed", "db"), db("d", "open", "cache")];
-    assert_eq!(Fixture::new(services).named("several stacks share"), "a, b");
+    let mut services = vec![db("b", "open", "db"), db("a", "open", "db"), db("c", "closed", "db"), db("d", "open", "cache")];
+    assert_eq!(Fixture::new(services.clone()).named("several stacks share"), "a, b");
+    services.push(db("a", "open", "site"));
+    services[4]["Spec"]["Name"] = json!("caller");
+    assert_eq!(Fixture::new(services).named("several stacks share"), "a, b, caller");
 }
 
 #[test]
