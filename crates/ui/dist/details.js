@@ -6854,7 +6854,7 @@ function Drain({ node, close }) {
 				for (const name of (await follow(volume, begun.ID)).Volumes) moved.add(name);
 			} catch (cause) {
 				const { message } = cause;
-				const advice = message.includes("--replace") ? ` First move ${volume} on the screen Volumes.` : "";
+				const advice = message.includes("--replace") ? `. First move ${volume} on the screen Volumes.` : "";
 				throw new Error(`${node.Name} was not drained: ${message}${advice}`);
 			}
 			signal.throwIfAborted();
@@ -6901,6 +6901,10 @@ function Drain({ node, close }) {
 			moving.length > 0 && a("p", {
 				class: "soft",
 				children: "The forecast for a drain without these moves:"
+			}),
+			moving.length === 0 && open.some((one) => one.standby) && a("p", {
+				class: "soft",
+				children: "The forecast for the seconds until the takeover:"
 			}),
 			a(Preview, { request: {
 				Node: node.ID,

@@ -51,7 +51,7 @@ export function Drain({ node, close }: { node: Node; close: () => void }) {
         for (const name of (await follow(volume, begun.ID)).Volumes) moved.add(name);
       } catch (cause) {
         const { message } = cause as Error;
-        const advice = message.includes("--replace") ? ` First move ${volume} on the screen Volumes.` : "";
+        const advice = message.includes("--replace") ? `. First move ${volume} on the screen Volumes.` : "";
         throw new Error(`${node.Name} was not drained: ${message}${advice}`);
       }
       signal.throwIfAborted();
@@ -72,6 +72,7 @@ export function Drain({ node, close }: { node: Node; close: () => void }) {
       )}
       <Progress move={move} />
       {moving.length > 0 && <p class="soft">The forecast for a drain without these moves:</p>}
+      {moving.length === 0 && open.some((one) => one.standby) && <p class="soft">The forecast for the seconds until the takeover:</p>}
       <Preview key={moved.size} request={{ Node: node.ID, Availability: "drain" }} />
     </Confirm>
   );
