@@ -281,10 +281,15 @@ fn warnings(status: &EntryView) -> Vec<String> {
 pub(super) async fn all_warnings(app: &App) -> (String, Option<String>) {
     // The rest of the explanation does not depend on it.
     let status = call::<EntryView>(app, None).await.unwrap_or_default();
-    let plain = status.hosts.iter().filter(|host| host.expires_at.is_none()).map(|host| host.host.clone());
-    let plain = skep_explain::listed(&Vec::from_iter(BTreeSet::from_iter(plain)));
-    let advice = missing_authority(&status).filter(|_advice| !plain.is_empty());
-    let advice = advice.map(|advice| format!("Host names without a certificate, and so without HTTPS: {plain}. {advice}"));
+    let plain: BTreeSet<String> =
+        status.hosts.iter().filter(|host| host.expires_at.is_none()).map(|host| host.host.clone()).collect();
+    let advice = match missing_authority(&status) {
+        Some(next_step) if !plain.is_empty() => {
+            let names = skep_explain::listed(&Vec::from_iter(plain));
+            Some(format!("Host names without a certificate, and so without HTTPS: {names}. {next_step}"))
+        }
+        _ => None,
+    };
     (faults(&status, now()).into_iter().map(|line| line + "\n").collect(), advice)
 }
 
