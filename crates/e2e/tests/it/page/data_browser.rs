@@ -54,7 +54,8 @@ fn populate(bed: &Testbed) {
     let labels = ["skep.backup=every 10s", "skep.backup.secret=key", &to].map(|label| ["--label-add", label]).concat();
     let _ = bed.skep("manager", &[&["service", "update", "-d"], &labels[..], &["db"]].concat()).ok();
     let wiki = "--name wiki --mount src=pages,dst=/data -p 8080:80 --scale 0..1 --scale-idle 1s --health-cmd";
-    let health = ["echo page > /data/file", "--health-interval", "300ms"];
+    // A check that is killed while it writes the file again would leave it empty.
+    let health = ["[ -s /data/file ] || echo page > /data/file", "--health-interval", "300ms"];
     create(bed, wiki, &[&health[..], &["busybox:1", "sleep", "100000"]].concat());
     let report = "--name report --mode replicated-job --mount src=reports,dst=/data --schedule @yearly";
     create(bed, report, &["busybox:1", "sh", "-c", "echo run >> /data/file"]);
