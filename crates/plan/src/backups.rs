@@ -22,12 +22,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skep_options::backup::{BACKUP, Backup, TO};
+use skep_options::calendar::offset_at;
 use skep_options::protect;
 use skep_state::{ServiceTag, Store};
 use skep_types::backup::{BackupAttempt, BackupCheck, BackupFailure, BackupItem, BackupSchedule, LastBackup};
 use skep_types::history::STACK_LABEL;
 use skep_types::object::{NodeState, Service, Task, TaskState};
-use skep_types::schedule::OffsetChange;
+use skep_types::schedule::{NextRun, OffsetChange};
 use skep_types::spec::{Labels, ServiceMode};
 use skep_types::stored_backup::{BackupInfo, StoredBackup};
 use skep_types::{MoveId, ServiceId, Time};
@@ -46,6 +47,9 @@ const RETRY: [Duration; 2] = [Duration::from_secs(60), Duration::from_secs(600)]
 const MAX_ATTEMPTS_AT_ONCE: usize = 32;
 /// A plan from further in the future was made with a wrong clock. The clocks of managers differ by at most 50 minutes.
 const WRONG_CLOCK: Duration = Duration::from_secs(3600);
+/// Time after its start in which a task may still create its files. A database does not start from a backup of that state, and its health
+/// check may already pass.
+const SETTLING: Duration = Duration::from_secs(300);
 /// Max length of an error in characters.
 const MAX_ERROR: usize = 300;
 /// Start of the warning after a check that has found no backup.
@@ -180,10 +184,28 @@ pub fn has_container(source: &Source) -> bool {
     source.task.as_deref().is_some_and(|task: &Task| task.node.is_some() && task.node == source.node)
 }
 
-/// True if the first backup of a volume is due now: the settings of the swarm promise one from the start, as soon as there are files.
+/// True if a service has backups through the settings of the swarm. These promise one from the start.
+fn is_protected(service: &Service) -> bool {
+    [BACKUP, TO].iter().any(|label| protect::has_added(&service.spec.labels, label))
+}
+
+/// Returns the time at which a first backup is repeated, because its task had just started. A service with older backups gets no repeat,
+/// which would displace them.
+fn repeat_at(store: &Store, service: &Service, settings: &Backup, name: &str, began: Time) -> Option<Time> {
+    let items = &service.backup.as_ref().filter(|_| is_protected(service))?.items;
+    let is_recent = |item: &BackupItem| item.last.is_none_or(|last| began < last.at.after(SETTLING));
+    if items.get(name)?.last.is_some() || !items.values().all(is_recent) {
+        return None;
+    }
+    // The clock of the task's node may be wrong.
+    let started = sources(store, service, settings).remove(name)?.task?.status.timestamp.min(began);
+    Some(started.after(SETTLING)).filter(|at| *at > began)
+}
+
+/// True if the first backup of a volume is due now, because there are files.
 fn awaits_first(store: &Store, service: &Service, state: &BackupSchedule) -> bool {
     let has_new = |settings| sources(store, service, settings).keys().any(|name| !state.items.contains_key(name));
-    [BACKUP, TO].iter().any(|label| protect::has_added(&service.spec.labels, label))
+    is_protected(service)
         && store.options(service.id).backup().is_some_and(has_new)
         && (is_stopped(service) || store.tasks_of_service(service.id).any(|task| task.status.state == TaskState::Running))
 }
@@ -339,6 +361,12 @@ pub fn finish(store: &Store, service: &Service, id: MoveId, result: &BackupResul
     let failures = item.failures + 1;
     let mut names = std::mem::take(&mut item.together);
     names.push(name.clone());
+    if let Some(at) = repeat_at(store, service, settings, name, attempt.since)
+        && matches!(result, BackupResult::Complete(_))
+        && state.next.is_none_or(|next| at < next.at)
+    {
+        state.next = Some(NextRun { at, offset: offset_at(&state.zone, at) });
+    }
     let overdue_at = settings.overdue(&state.zone, attempt.since);
     for (name, item) in state.items.iter_mut().filter(|(name, _)| names.contains(name)) {
         let (text, is_final) = match result {

@@ -180,6 +180,26 @@ fn volumes_of_a_task_and_of_its_companions_are_backed_up_at_one_moment() {
 }
 
 #[test]
+fn first_backup_of_a_task_that_has_just_started_is_repeated_once() {
+    let mut protected = spec("db", &[]);
+    protected.labels.insert(protect::ADDED.to_owned(), TO.to_owned());
+    // The task runs from second 0.
+    for (first, expected) in [(2, &[2, 300][..]), (301, &[301])] {
+        let mut tables = Tables::new();
+        tables.service(1, protected.clone(), first);
+        let mut times = Vec::new();
+        for now in first..HOUR {
+            tables.decide(now);
+            times.extend(tables.nodes().first().map(|_| now));
+            tables.complete(now);
+        }
+        assert_eq!(times, expected);
+        tables.decide(3 * HOUR);
+        assert_eq!(tables.nodes(), [1]);
+    }
+}
+
+#[test]
 fn backup_reads_the_recorded_files_and_not_those_of_a_task() {
     let mut tables = Tables::new();
     tables.service(1, spec("db", &[]), 0);
