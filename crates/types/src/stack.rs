@@ -61,6 +61,19 @@ pub struct Stack {
 }
 
 impl Stack {
+    /// Returns the latest version whose deploy is complete.
+    #[must_use]
+    pub fn current(&self) -> Option<&StackVersion> {
+        self.versions.iter().rfind(|version| matches!(version.state, None | Some(DeployState::Succeeded)))
+    }
+
+    /// Returns the latest version. A failed deploy stays the latest until other files are deployed.
+    #[must_use]
+    pub fn latest(&self) -> Option<&StackVersion> {
+        let failed = self.versions.iter().rfind(|version| !version.has_same_files).filter(|version| version.has_failed());
+        failed.or(self.versions.last())
+    }
+
     /// Returns all specs that the versions name.
     pub fn specs(&self) -> impl Iterator<Item = &ServiceSpec> {
         self.versions.iter().flat_map(|version| &version.changes).map(|change| &*change.spec)
@@ -92,6 +105,9 @@ pub struct StackVersion {
     pub commit: String,
     /// Number of the version to which a rollback has returned.
     pub restores: Option<u64>,
+    /// It has only scaled, restarted or protected the services. Their files have not changed.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_same_files: bool,
     /// The differences from the previous version.
     pub changes: Vec<VersionChange>,
 }

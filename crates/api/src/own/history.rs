@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use skep_own_api::history::{ChangedService, HistoryEntry, ListedStack};
 use skep_types::ServiceId;
 use skep_types::control::{Code, ControlRequest};
-use skep_types::deploy::{DeployRequest, DeployState};
+use skep_types::deploy::DeployRequest;
 use skep_types::file::StoredFile;
 use skep_types::history::{ChangeKind, STACK_LABEL};
 use skep_types::reason::Reason;
@@ -41,22 +41,17 @@ pub(crate) async fn list(State(app): State<ApiState>) -> Handled {
 }
 
 async fn listed(app: &ApiState, name: String, configs: &[Arc<StoredFile>]) -> Handled<ListedStack> {
-    let Stack { versions, .. } = read(app, &name, configs).await?;
+    let stack = read(app, &name, configs).await?;
     let mut errors = Vec::new();
-    if versions.last().is_some_and(StackVersion::has_failed) {
+    if let Some(failed) = stack.latest().filter(|latest| latest.has_failed()) {
         match deploys::call(app, name.clone(), DeployRequest::Get).await {
-            Ok(deploy) => errors = deploys::shown(&deploy).errors,
-            // The stack was removed meanwhile.
-            Err(error) if error.0.reason() == Some(Reason::NoDeploy) => {}
-            Err(error) => return Err(error),
+            Ok(deploy) if deploy.record.started == failed.started => errors = deploys::shown(&deploy).errors,
+            Err(error) if error.0.reason() != Some(Reason::NoDeploy) => return Err(error),
+            // `skep protect` has followed, or the stack was removed meanwhile.
+            Ok(_) | Err(_) => {}
         }
     }
-    Ok(ListedStack { name, current: current(&versions).map(brief), latest: versions.last().map(brief), errors })
-}
-
-/// Returns the latest version whose deploy is complete.
-pub(super) fn current(versions: &[StackVersion]) -> Option<&StackVersion> {
-    versions.iter().rfind(|version| matches!(version.state, None | Some(DeployState::Succeeded)))
+    Ok(ListedStack { name, current: stack.current().map(brief), latest: stack.latest().map(brief), errors })
 }
 
 /// Lists the deploys of a stack.

@@ -17,8 +17,8 @@ use skep_types::deploy::{DeployOrder, DeployOrigin, DeployRequest};
 use skep_types::reason::Reason;
 use skep_types::stack_plan::{FileAction, StackGoal, StackPlan, StackSpec};
 
+use super::deploys;
 use super::request::typed;
-use super::{deploys, history};
 use crate::ApiState;
 use crate::body::JsonBody;
 use crate::error::{ApiError, Handled};
@@ -120,10 +120,6 @@ async fn carry_out(
             let restored = history.versions.iter().find(|version| Some(version.number) == plan.version);
             order.origin.commit = restored.map(|version| version.commit.clone()).unwrap_or_default();
             order.origin.restores = plan.version;
-        } else if matches!(goal, StackGoal::Protected) && !order.services.is_empty() {
-            // The files stay the same.
-            let versions = history::versions(app, stack).await?.versions;
-            order.origin.commit = history::current(&versions).map(|version| version.commit.clone()).unwrap_or_default();
         }
         if !order.services.is_empty() || !order.removals.is_empty() {
             applied.deploy = Some(deploys::start(app, stack.to_owned(), order).await?);

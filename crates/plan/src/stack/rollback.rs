@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use skep_options::protect;
 use skep_state::Store;
 use skep_types::deploy::DeployState;
 use skep_types::history::STACK_LABEL;
 use skep_types::spec::ServiceSpec;
-use skep_types::stack::{Stack, StackNetwork, StackVersion, VersionChange};
+use skep_types::stack::{Stack, StackNetwork, StackVersion};
 use skep_types::stack_plan::{Notice, StackPlan, StackService};
 
-use super::{compare, versions};
+use super::compare;
+use super::versions::{self, PROTECTION, RESTARTS};
 use crate::deploy::{is_rolled_back, runs_at_each_update};
 
 /// True if the managers have deployed the stack. Its services then belong to one version, and its jobs are migrations.
@@ -72,15 +72,10 @@ fn check_files(store: &Store, spec: &ServiceSpec) -> Result<(), String> {
     Err(format!("{} needs the {} {}, which was removed. {remedy}", spec.name, file.kind.as_str(), file.name))
 }
 
-/// True for a version that `skep protect` has made. A rollback keeps the settings of the swarm, so it would change nothing.
-fn only_protects(history: &Stack, version: &StackVersion) -> bool {
-    let before = versions::services(history, version.number.saturating_sub(1));
-    let protects = |change: &VersionChange| {
-        let old = before.get(change.spec.name.as_str()).copied().flatten();
-        old.is_some_and(|old| protect::is_only_difference(&old.spec, &change.spec))
-    };
-    let mut changes = version.changes.iter().filter(|change| !change.is_inherited).peekable();
-    changes.peek().is_some() && changes.all(protects)
+/// True for a version whose rollback would only restart tasks, if anything. A rollback keeps the settings of the swarm.
+fn has_nothing_to_undo(history: &Stack, version: &StackVersion) -> bool {
+    let is_forced = is_managed(history) && version.state.is_none();
+    versions::changes_only(history, version, if is_forced { &[PROTECTION, RESTARTS] } else { &[PROTECTION] })
 }
 
 fn find<'a>(store: &Store, stack: &str, history: &'a Stack, target: &str) -> Result<&'a StackVersion, String> {
@@ -88,7 +83,7 @@ fn find<'a>(store: &Store, stack: &str, history: &'a Stack, target: &str) -> Res
     let has_not_failed = |version: &&StackVersion| version.state != Some(DeployState::Failed);
     let found = if target.is_empty() {
         let previous =
-            || versions.iter().rev().skip_while(|version| only_protects(history, version)).skip(1).find(has_not_failed);
+            || versions.iter().rev().skip_while(|version| has_nothing_to_undo(history, version)).skip(1).find(has_not_failed);
         let none = || format!("stack {stack} has no deploy before the current one; see `stack history {stack}`");
         before_failure(store, versions).filter(has_not_failed).or_else(previous).ok_or_else(none)?
     } else {

@@ -295,6 +295,17 @@ fn rollback_looks_past_protect() {
 }
 
 #[test]
+fn rollback_looks_past_a_forced_update() {
+    let mut forced = spec("web", "2");
+    forced.task.force_update = 1;
+    let store = store_with(std::slice::from_ref(&forced));
+    let done = Some(DeployState::Succeeded);
+    let specs = (1..).zip([(done, spec("web", "1")), (done, spec("web", "2")), (None, forced)]);
+    let all = history(specs.map(|(number, (state, spec))| version(number, state, &[(ChangeKind::Updated, spec)])));
+    assert_eq!(roll_back(&store, &all, "").unwrap().version, Some(1));
+}
+
+#[test]
 fn rollback_skips_a_deploy_that_was_taken_back() {
     let target = |later: &[&[&str]], rolled_back: &[&str]| {
         let mut store = store_with(&["web", "worker", "db"].map(|name| spec(name, "1")));

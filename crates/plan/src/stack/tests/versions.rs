@@ -3,10 +3,13 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
+use skep_options::backup::BACKUP;
+use skep_options::protect;
 use skep_state::Store;
 use skep_types::deploy::{DeployRecord, DeployState};
 use skep_types::history::ChangeKind::{Created, Removed, Updated};
 use skep_types::history::{COMPOSE_LABEL, ChangeKind, StackChange};
+use skep_types::spec::ServiceMode;
 use skep_types::stack::{STOPPED_LABEL, Stack};
 use skep_types::{ServiceId, Time};
 
@@ -104,6 +107,30 @@ fn changes_between_two_deploys_are_one_version() {
     let stack = after_changes(&["2", "3", "4"]);
     assert_eq!((stack.versions.len(), &images(&stack, 2)["web"][..]), (2, "4"));
     assert!(after_changes(&["bad", "1"]).versions[1].changes[0].is_reverted);
+}
+
+#[test]
+fn scaling_restarts_and_protection_keep_the_commit_and_hide_no_failed_deploy() {
+    let after = |edit: fn(&mut StackChange)| {
+        let deploy = |started, state| Some(DeployRecord { started: Time(started), ended: None, state });
+        let first = StackChange { deploy: deploy(1, DeployState::Succeeded), ..change(1, "web", Created) };
+        let tried = StackChange { deploy: deploy(2, DeployState::Failed), ..change(2, "web", Updated) };
+        let back = StackChange { time: Time(3 * SECOND), spec: first.spec.clone(), ..tried.clone() };
+        let mut stack = of(vec![first, tried, back.clone()]);
+        stack.versions[0].commit = "abc".to_owned();
+        close(&mut stack, &Store::default(), Time(4 * SECOND));
+        let mut next = StackChange { time: Time(100 * SECOND), deploy: None, ..back.clone() };
+        edit(&mut next);
+        extend(&mut stack, vec![back, next], None);
+        let (current, latest) = stack.current().zip(stack.latest()).unwrap();
+        format!("{}={} {}", current.number, current.commit, latest.number)
+    };
+    const DONE: Option<DeployRecord> = Some(DeployRecord { started: Time(9), ended: None, state: DeployState::Succeeded });
+    assert_eq!(after(|next| next.spec.task.force_update = 1), "3=abc 2");
+    assert_eq!(after(|next| next.spec.mode = ServiceMode::Replicated { replicas: 7 }), "3=abc 2");
+    assert_eq!(after(|next| (next.deploy, ()) = (DONE, protect::add(&mut next.spec.labels, BACKUP, "daily"))), "3=abc 2");
+    assert_eq!(after(|next| next.spec.task.container.image = "other".to_owned()), "3= 3");
+    assert_eq!(after(|next| (next.deploy, next.spec.mode) = (DONE, ServiceMode::Replicated { replicas: 7 })), "3= 3");
 }
 
 #[test]
