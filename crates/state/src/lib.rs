@@ -21,11 +21,11 @@
 mod apply;
 mod backup_events;
 mod codec;
-mod deploy_events;
 mod dump;
 mod events;
 mod index;
 mod lookups;
+mod stack_events;
 mod stacks;
 mod store;
 mod table;

@@ -12,6 +12,7 @@ use skep_types::object::{Task, TaskState};
 
 use crate::backup_events::backup_events;
 use crate::events::event_of;
+use crate::stack_events::key_events;
 use crate::{Change, Store, Transaction};
 
 /// Max changes that are kept: several weeks of a busy swarm. An event takes about 250 bytes.
@@ -122,7 +123,13 @@ impl Store {
         }
         let of = |change| [backup_events(change, transaction.time), self.volume_events(change, transaction.time)].concat();
         let of_volumes: Vec<_> = changes.iter().flat_map(of).map(|(service, event)| (Some(service), event)).collect();
-        for (failed, event) in of_volumes.into_iter().chain(ended.into_iter().map(|event| (None, event))) {
+        let keys = changes.iter().flat_map(|change| match change {
+            Change::Cluster { old: Some(old), new } => {
+                key_events(&old.stack_keys, &new.stack_keys, &transaction.client, transaction.time)
+            }
+            _ => Vec::new(),
+        });
+        for (failed, event) in of_volumes.into_iter().chain(keys.chain(ended).map(|event| (None, event))) {
             self.timeline.add(Arc::new(RecordedEvent { index, number, failed, event }));
             number += 1;
         }
@@ -174,9 +181,11 @@ fn is_significant(change: &Change) -> bool {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use skep_types::moving::{MoveStep, VolumeMove};
     use skep_types::object::{Node, NodeState, Service};
+    use skep_types::restore::Restore;
     use skep_types::spec::{Availability, Role, ServiceMode, ServiceSpec};
-    use skep_types::{NodeId, TaskId, Time};
+    use skep_types::{MoveId, NodeId, TaskId, Time};
 
     use super::*;
     use crate::{Dump, Op};
@@ -269,5 +278,32 @@ mod tests {
             write(&mut store, "", vec![service(1, replicas)]);
         }
         assert_eq!((count(&store, "service update"), count(&store, "task fail")), (MAX_CHANGES, MAX_FAILURES));
+    }
+
+    #[test]
+    fn end_of_each_move_and_restore_is_recorded_once() {
+        let mut store = Store::default();
+        write(&mut store, "", vec![node(NodeState::Ready), service(7, 1)]);
+        let restore = Box::new(Restore { source: None, backups: Vec::new(), may_be_installed: false });
+        let states = [
+            (1, MoveStep::Copying, None, false),
+            (1, MoveStep::Done, None, false),
+            (1, MoveStep::Done, None, true),
+            (2, MoveStep::Cancelled, Some(restore.clone()), false),
+            (3, MoveStep::Done, Some(restore), false),
+        ];
+        for (id, step, restore, is_confirmed) in states {
+            let state = VolumeMove::new(MoveId(id), vec!["a".into(), "b".into()], 1, (NodeId(1), NodeId(1)), Time(1));
+            let mut service = Service::clone(store.service(ServiceId(7)).unwrap());
+            service.volume_move =
+                Some(Box::new(VolumeMove { step, restore, is_confirmed, error: Some("full".into()), ..state }));
+            write(&mut store, "", vec![Op::PutService(Box::new(service))]);
+        }
+        let expected = [
+            "3 service move from=w1 name=s7 to=w1 volumes=a,b",
+            "5 service restore_fail error=full from=w1 name=s7 to=w1 volumes=a,b",
+            "6 service restore from=w1 name=s7 to=w1 volumes=a,b",
+        ];
+        assert_eq!(lines(&store)[1..], expected);
     }
 }

@@ -1,12 +1,14 @@
-//! Events for the timeline: standbys that take over, and tasks that start without the newest files of a volume.
+//! Events for the timeline: moves, restores, standbys that take over, and tasks that start without the newest files of a volume.
 
 use std::sync::Arc;
 
 use skep_types::container::Event;
-use skep_types::object::Task;
+use skep_types::moving::MoveStep;
+use skep_types::object::{Service, Task};
 use skep_types::standby::Failover;
 use skep_types::{NodeId, ServiceId, Time};
 
+use crate::timeline::MAX_ERROR;
 use crate::{Change, Store};
 
 fn event<const N: usize>(service: ServiceId, action: &str, attributes: [(&str, String); N], time: Time) -> (ServiceId, Event) {
@@ -24,6 +26,29 @@ impl Store {
         node.map_or_else(former, |node| node.name().to_owned())
     }
 
+    /// Returns the event for a move or restore that has just ended.
+    fn move_event(&self, old: &Service, new: &Service, time: Time) -> Option<(ServiceId, Event)> {
+        let state = new.volume_move.as_deref().filter(|state| state.step.is_final())?;
+        if old.volume_move.as_deref().is_some_and(|before| (before.id, before.step) == (state.id, state.step)) {
+            return None;
+        }
+        let attributes = [
+            ("name", new.spec.name.clone()),
+            ("volumes", state.volumes.join(",")),
+            ("from", self.node_name(state.from)),
+            ("to", self.node_name(state.to)),
+        ];
+        let (id, mut event) = event(new.id, if state.restore.is_some() { "restore" } else { "move" }, attributes, time);
+        if state.step == MoveStep::Cancelled {
+            event.action.push_str("_fail");
+            let error = state.error.as_deref().unwrap_or("it was cancelled");
+            event.attributes.insert("error".to_owned(), error.chars().take(MAX_ERROR).collect());
+        }
+        let backups = state.restore.iter().flat_map(|restore| &restore.backups);
+        event.attributes.extend(backups.map(|backup| backup.time).min().map(|time| ("backup".to_owned(), time.rfc3339())));
+        Some((id, event))
+    }
+
     /// Returns the events for a change of the tables in a transaction that was proposed at `time`.
     pub(crate) fn volume_events(&self, change: &Change, time: Time) -> Vec<(ServiceId, Event)> {
         match change {
@@ -38,7 +63,8 @@ impl Store {
                     ];
                     event(new.id, "failover", attributes, time)
                 };
-                new.failovers.iter().filter(|failover| !old.failovers.contains(failover)).map(of).collect()
+                let failovers = new.failovers.iter().filter(|failover| !old.failovers.contains(failover)).map(of);
+                failovers.chain(self.move_event(old, new, time)).collect()
             }
             Change::Task { old, new: Some(task), .. } => {
                 let loss = |task: &Arc<Task>| task.volumes.as_ref()?.loss.clone();
