@@ -44,15 +44,26 @@ pub(crate) fn protected_volumes<'a>(service: &'a Value, node: &'a str) -> impl I
     current(service, node).flat_map(|row| rows(row, "Volumes")).filter_map(Value::as_str)
 }
 
-/// Names the running services that request a standby and lack it. `services` are all of the swarm, with their `ServiceStatus`.
+/// Returns the state of a standby's node if it takes no tasks. The standby stays there while no other node is suitable.
+fn closed_node(standby: &Value, nodes: &[Value]) -> Option<&'static str> {
+    match nodes.iter().find(|node| node["ID"] == standby["Node"])?["Spec"]["Availability"].as_str()? {
+        "drain" => Some("drained"),
+        "pause" => Some("paused"),
+        _ => None,
+    }
+}
+
+/// Names the running services that request a standby and lack one that could take over. `services` are all of the swarm, with their
+/// `ServiceStatus`.
 #[must_use]
-pub fn without_standby(services: &[Value]) -> Option<String> {
+pub fn without_standby(services: &[Value], nodes: &[Value]) -> Option<String> {
+    let is_usable = |standby: &&Value| closed_node(standby, nodes).is_none();
     // The standby of a shared volume is listed with only one of its users.
-    let standbys = services.iter().flat_map(|service| rows(service, "Standbys"));
+    let standbys = services.iter().flat_map(|service| rows(service, "Standbys")).filter(is_usable);
     let copied: BTreeSet<&str> = standbys.flat_map(|row| rows(row, "Volumes")).filter_map(Value::as_str).collect();
     let lacks = |service: &&Value| {
         let running = service["ServiceStatus"]["RunningTasks"].as_u64().unwrap_or(0);
-        let own = rows(service, "Standbys").count() as u64;
+        let own = rows(service, "Standbys").filter(is_usable).count() as u64;
         slots(service).any(|slot| own < slot && slot <= running)
             && local_volumes(&service["Spec"]["TaskTemplate"]).iter().any(|name| !copied.contains(name))
     };
@@ -120,6 +131,10 @@ pub(crate) fn lines(service: &Value, running: &[&Value], nodes: &[Value], names:
         match rows(service, "Standbys").find(|row| row["Slot"] == slot) {
             Some(standby) => {
                 lines.push(describe(&task, standby, names, now));
+                lines.extend(closed_node(standby, nodes).map(|state| {
+                    let node = names.node(text(standby, "/Node"));
+                    format!("    It cannot take over while {node} is {state}: skep node update --availability active {node}")
+                }));
                 lines.extend(quorum(&task, standby, nodes, names));
             }
             None if last.is_some_and(|row| is_within(row, CHOOSING)) => {
@@ -191,8 +206,14 @@ mod tests {
             service("off", "o", "2", 0),
         ];
         let expected = "Services without the standby that they should have: db, dump. For the cause: skep why db";
-        assert_eq!(without_standby(&all).as_deref(), Some(expected));
+        assert_eq!(without_standby(&all, &[]).as_deref(), Some(expected));
         all[0]["Standbys"] = json!([{"Slot": 1, "Volumes": ["pg"]}]);
-        assert_eq!(without_standby(&all), None);
+        assert_eq!(without_standby(&all, &[]), None);
+
+        all[0]["Standbys"][0]["Node"] = json!("n2");
+        let drained = [json!({"ID": "n2", "Description": {"Hostname": "n2"}, "Spec": {"Availability": "drain"}})];
+        assert_eq!(without_standby(&all, &drained).as_deref(), Some(expected));
+        let cause = &lines(&all[0], &[], &drained, &Names::new([], &drained), 0)[1];
+        assert_eq!(cause, "    It cannot take over while n2 is drained: skep node update --availability active n2");
     }
 }

@@ -1983,8 +1983,14 @@ function checkState({ Check }, now) {
 		text: `${age} ago: no damage in ${all}`
 	};
 }
-function standbyState(standby, node, now) {
-	const on = `on ${node(standby.Node)}`;
+function standbyState(standby, nodes, now) {
+	const node = nodes.get(standby.Node);
+	const on = `on ${node?.Name ?? "a removed node"}`;
+	const closed = node?.Availability === "drain" ? "drained" : node?.Availability === "pause" ? "paused" : "";
+	if (closed && !standby.Error) return {
+		kind: "waiting",
+		text: `${on} cannot take over while that node is ${closed}`
+	};
 	if (standby.State === "current") return standby.Error ? {
 		kind: "failed",
 		text: `${on} is not being updated`
@@ -2038,7 +2044,7 @@ function volumesOf(records, services, nodes, now) {
 			move: users.map((s) => s.VolumeMove).find((m) => m?.Volumes.includes(record.Name) && !hasEnded(m))
 		};
 		const wantsStandby = users.some((s) => label(s, "skep.volume.copies") === "2" && at(s.Spec, "Mode", "Replicated", "Replicas") !== 0);
-		const copy = parts.standby ? standbyState(parts.standby, (id) => nodes.get(id)?.Name ?? "a removed node", now) : wantsStandby ? MISSING_STANDBY : void 0;
+		const copy = parts.standby ? standbyState(parts.standby, nodes, now) : wantsStandby ? MISSING_STANDBY : void 0;
 		return {
 			...record,
 			...parts,
@@ -2116,7 +2122,7 @@ function Traits({ service, fallback }) {
 		...backupState(backup, now()),
 		of: "backup:"
 	})), (service.Standbys ?? []).map((standby) => ({
-		...standbyState(standby, nodeName, now()),
+		...standbyState(standby, store.Nodes, now()),
 		of: "standby"
 	}))].flatMap((all) => all.find((state) => state.kind !== "running") ?? all[0] ?? []);
 	const note = (state) => a("span", {
@@ -2870,14 +2876,14 @@ function ofUpdate(a) {
 	];
 }
 function ofFailover({ from, to, missing }) {
-	const text = `failover from ${from} to its standby on ${to}`;
-	return missing === "0s" ? [
+	if (missing === "0s") return [
 		"waiting",
-		`${text}, without a loss`,
-		"failover"
-	] : [
+		`moved from ${from} to its standby on ${to}, without a loss`,
+		"moved"
+	];
+	return [
 		"failed",
-		`${text}: up to ${missing?.replace("s", " s")} of changes are lost`,
+		`failover from ${from} to its standby on ${to}: up to ${missing?.replace("s", " s")} of changes are lost`,
 		"failover"
 	];
 }
@@ -2915,6 +2921,7 @@ function ofNode(a) {
 }
 function words$1({ Type, Action }, a) {
 	const error = shortError(a["error"] ?? "");
+	const volumes = a["volumes"]?.replaceAll(",", ", ");
 	switch (`${Type} ${Action}`) {
 		case "task fail":
 		case "task reject": return [
@@ -2932,14 +2939,42 @@ function words$1({ Type, Action }, a) {
 			`the last backup of ${a["name"]} is too old`,
 			""
 		];
-		case "stack deploy": return [
-			"running",
-			a["restores"] ? `rolled back to version ${a["restores"]}` : `deployed${a["commit"] ? ` commit ${a["commit"]}` : ""}`,
-			""
-		];
+		case "stack deploy":
+			if (a["cause"] === "protect") return [
+				"running",
+				"follows the new settings of the protection",
+				""
+			];
+			return [
+				"running",
+				a["restores"] ? `rolled back to version ${a["restores"]}` : `deployed${a["commit"] ? ` commit ${a["commit"]}` : ""}`,
+				""
+			];
 		case "stack deploy_fail": return [
 			"failed",
 			`the deploy failed: ${error}`,
+			""
+		];
+		case "stack key_add":
+		case "stack key_remove": return [
+			"running",
+			`the key ${a["comment"] ?? a["key"]} was ${Action === "key_add" ? "added" : "removed"}`,
+			""
+		];
+		case "service move": return [
+			"running",
+			`${volumes} moved from ${a["from"]} to ${a["to"]}`,
+			"moved"
+		];
+		case "service restore": return [
+			"waiting",
+			`${volumes} restored on ${a["to"]}${a["backup"] ? ` from the backup of ${moment(seconds(a["backup"]))}` : ""}`,
+			"restored"
+		];
+		case "service move_fail":
+		case "service restore_fail": return [
+			"failed",
+			`the ${Action.replace("_fail", "")} of ${volumes} was taken back: ${error}`,
 			""
 		];
 		case "service create": return [
@@ -2979,7 +3014,7 @@ function happening(event) {
 		mark
 	};
 }
-var INCIDENT = /^(failover|other-files|deploy_fail|backup_)/;
+var INCIDENT = /^(failover|other-files|deploy_fail|backup_|restore|move_fail)/;
 var INCIDENT_TIME = 86400;
 function latest(events, stackOf, now, max) {
 	const [incidents, others] = [[], []];
@@ -2995,7 +3030,7 @@ function latest(events, stackOf, now, max) {
 			name
 		};
 		const isIncident = INCIDENT.test(event.Action);
-		if (type === "stack") deploys.set(name, seconds(a["started"]));
+		if (type === "stack" && a["started"]) deploys.set(name, seconds(a["started"]));
 		if (type === "service" && !isIncident) {
 			const stack = stackOf(name) ?? [...deploys.keys()].find((stack) => name.startsWith(`${stack}_`));
 			if (change.time >= (deploys.get(stack ?? "") ?? 1e400)) continue;

@@ -7361,7 +7361,7 @@ var Words = ({ state }) => a("span", {
 	children: state.text
 });
 var Saved = ({ volume: v }) => v.Services.length > 0 ? a($, { children: [v.isDump && "dump: ", a(Words, { state: backupState(v.backup, now()) })] }) : null;
-var Standby = ({ volume: v }) => v.standby ? a(Words, { state: standbyState(v.standby, nodeName, now()) }) : a("span", {
+var Standby = ({ volume: v }) => v.standby ? a(Words, { state: standbyState(v.standby, store.Nodes, now()) }) : a("span", {
 	class: "faint",
 	children: "none"
 });
@@ -7545,7 +7545,7 @@ function VolumeScreen({ name }) {
 					}),
 					home && a("button", {
 						type: "button",
-						disabled: !canMove(volume) || store.Nodes.get(home)?.State !== "ready",
+						disabled: !canMove(volume) || store.Nodes.get(home)?.State !== "ready" || store.Nodes.get(home)?.Availability !== "active",
 						onClick: () => moveVolume(volume, home),
 						children: "Move back…"
 					})

@@ -148,7 +148,7 @@ async fn all(app: &App, client: &Client) -> Result<u8, Failure> {
     let mut services = list(client, SERVICES).await?;
     services.sort_by(|a, b| natural::compare(text(&a["Spec"]["Name"]), text(&b["Spec"]["Name"])));
     let all_clear = skep_explain::all_clear(&services, nodes.len());
-    let without_standby = skep_explain::without_standby(&services).map(|line| line + "\n").unwrap_or_default();
+    let without_standby = skep_explain::without_standby(&services, &nodes).map(|line| line + "\n").unwrap_or_default();
     let names = Names::new(services.iter().map(id_and_name), &nodes);
     let troubled = list(client, TROUBLED_TASKS).await?;
     let mut services = skep_explain::troubled(services, &troubled, &nodes, now());

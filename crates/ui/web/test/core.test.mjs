@@ -69,6 +69,16 @@ test("latest changes name incidents, and a deploy stands for the changes of its 
   ]);
 });
 
+test("protection, keys, moves and restores have words of their own", () => {
+  const text = (Type, Action, Attributes) => latest([{ Type, Action, Actor: { Attributes }, timeNano: 1e9 }], () => "", 2, 1)[0].text;
+  const moved = { name: "db", volumes: "pg,wal", from: "m1", to: "m2" };
+  assert.equal(text("stack", "deploy", { name: "shop", cause: "protect" }), "follows the new settings of the protection");
+  assert.equal(text("stack", "key_add", { name: "shop", key: "1f", comment: "ci" }), "the key ci was added");
+  assert.equal(text("service", "move", moved), "pg, wal moved from m1 to m2");
+  assert.match(text("service", "restore", { ...moved, backup: "2026-01-02T03:04:05Z" }), /^pg, wal restored on m2 from the backup of .*\d/);
+  assert.equal(text("service", "restore_fail", { ...moved, error: "full" }), "the restore of pg, wal was taken back: full");
+});
+
 test("applications that need attention come first, and services without a stack are applications", () => {
   const s = new Store();
   const Services = [["a_web", "a"], ["b_web", "b"], ["c_db", "c"], ["d_db", "d"], ["a"]].map(([Name, Stack]) => ({ ID: Name, Name, Stack, Replicas: 1 }));
@@ -81,13 +91,15 @@ test("applications that need attention come first, and services without a stack 
 });
 
 test("a missing standby and autoscaling without readings need attention", async () => {
-  const { volumesOf } = await load("volumes/model.ts");
+  const { standbyState, volumesOf } = await load("volumes/model.ts");
   const state = (copies, Replicas) => {
     const Spec = { Name: "db", Labels: { "skep.volume.copies": copies }, Mode: { Replicated: { Replicas } } };
     const db = { Spec, Backup: { Volumes: { pg: { Last: { Time: "1970-01-01T00:00:00Z" } } } } };
     return volumesOf([{ Name: "pg", NodeID: "", Services: ["db"] }], [db], new Map(), 200)[0].text;
   };
   assert.deepEqual([state("2", 1), state("2", 0), state("1", 1)], ["the standby is missing", "", ""]);
+  const on = (Availability) => standbyState({ Node: "n", State: "current" }, new Map([["n", { Name: "m2", Availability }]]), 200).text;
+  assert.deepEqual([on("active"), on("drain")], ["on m2 is up to date", "on m2 cannot take over while that node is drained"]);
 
   const s = new Store();
   s.load({ Index: 1, Swarm: { State: "active" }, Services: [{ ID: "web", Name: "web", Replicas: 1 }], Tasks: [task("t1", { Service: "web" })] });

@@ -1,6 +1,6 @@
 // The timeline of the swarm in words: what has happened to stacks, services, volumes and nodes. Pure functions.
 import { shortError } from "./errors.ts";
-import { seconds } from "./format.ts";
+import { moment, seconds } from "./format.ts";
 import type { Kind } from "./summary.ts";
 
 /** Line of `GET /skep/v1/timeline`. */
@@ -55,8 +55,9 @@ function ofUpdate(a: Attributes): Words {
 }
 
 function ofFailover({ from, to, missing }: Attributes): Words {
-  const text = `failover from ${from} to its standby on ${to}`;
-  return missing === "0s" ? ["waiting", `${text}, without a loss`, "failover"] : ["failed", `${text}: up to ${missing?.replace("s", " s")} of changes are lost`, "failover"];
+  // A drain ends like this, too.
+  if (missing === "0s") return ["waiting", `moved from ${from} to its standby on ${to}, without a loss`, "moved"];
+  return ["failed", `failover from ${from} to its standby on ${to}: up to ${missing?.replace("s", " s")} of changes are lost`, "failover"];
 }
 
 function ofNode(a: Attributes): Words {
@@ -70,6 +71,7 @@ function ofNode(a: Attributes): Words {
 
 function words({ Type, Action }: SwarmEvent, a: Attributes): Words {
   const error = shortError(a["error"] ?? "");
+  const volumes = a["volumes"]?.replaceAll(",", ", ");
   switch (`${Type} ${Action}`) {
     case "task fail":
     case "task reject":
@@ -79,9 +81,20 @@ function words({ Type, Action }: SwarmEvent, a: Attributes): Words {
     case "volume backup_overdue":
       return ["failed", `the last backup of ${a["name"]} is too old`, ""];
     case "stack deploy":
+      if (a["cause"] === "protect") return ["running", "follows the new settings of the protection", ""];
       return ["running", a["restores"] ? `rolled back to version ${a["restores"]}` : `deployed${a["commit"] ? ` commit ${a["commit"]}` : ""}`, ""];
     case "stack deploy_fail":
       return ["failed", `the deploy failed: ${error}`, ""];
+    case "stack key_add":
+    case "stack key_remove":
+      return ["running", `the key ${a["comment"] ?? a["key"]} was ${Action === "key_add" ? "added" : "removed"}`, ""];
+    case "service move":
+      return ["running", `${volumes} moved from ${a["from"]} to ${a["to"]}`, "moved"];
+    case "service restore":
+      return ["waiting", `${volumes} restored on ${a["to"]}${a["backup"] ? ` from the backup of ${moment(seconds(a["backup"]))}` : ""}`, "restored"];
+    case "service move_fail":
+    case "service restore_fail":
+      return ["failed", `the ${Action.replace("_fail", "")} of ${volumes} was taken back: ${error}`, ""];
     case "service create":
       return ["running", "created", "created"];
     case "service update":
@@ -114,7 +127,7 @@ export interface LatestChange extends Happening {
 }
 
 /** Events that leave no trace in the present state, or that a user must not miss. */
-const INCIDENT = /^(failover|other-files|deploy_fail|backup_)/;
+const INCIDENT = /^(failover|other-files|deploy_fail|backup_|restore|move_fail)/;
 /** Seconds for which later events do not displace an incident. */
 const INCIDENT_TIME = 86_400;
 
@@ -133,7 +146,7 @@ export function latest(events: readonly SwarmEvent[], stackOf: (service: string)
     const name = a["service"] ?? a["name"] ?? "";
     const change: LatestChange = { ...happening(event), type, name };
     const isIncident = INCIDENT.test(event.Action);
-    if (type === "stack") deploys.set(name, seconds(a["started"]));
+    if (type === "stack" && a["started"]) deploys.set(name, seconds(a["started"]));
     if (type === "service" && !isIncident) {
       const stack = stackOf(name) ?? [...deploys.keys()].find((stack) => name.startsWith(`${stack}_`));
       if (change.time >= (deploys.get(stack ?? "") ?? Infinity)) continue;

@@ -29,7 +29,7 @@ export function Traits({ service, fallback }: { service: FullService | undefined
   if (!service) return <>{fallback}</>;
   const hosts = hostsOf(service);
   const backups = Object.values(service.Backup?.Volumes ?? {}).map((backup) => ({ ...backupState(backup, now()), of: "backup:" }));
-  const standbys = (service.Standbys ?? []).map((standby) => ({ ...standbyState(standby, nodeName, now()), of: "standby" }));
+  const standbys = (service.Standbys ?? []).map((standby) => ({ ...standbyState(standby, store.Nodes, now()), of: "standby" }));
   const worst = [backups, standbys].flatMap((all) => all.find((state) => state.kind !== "running") ?? all[0] ?? []);
   const note = (state: (typeof worst)[number]) => <span class={state.kind === "running" ? undefined : state.kind}>{state.of} {state.text.replace(" is up to date", "")}</span>;
   // A list may have no room for the last ones.

@@ -68,8 +68,11 @@ export function checkState({ Check }: Backup, now: number): State {
   return Check.Damaged > 0 ? { kind: "failed", text: `${age} ago: ${Check.Damaged} of ${all} damaged` } : { kind: "running", text: `${age} ago: no damage in ${all}` };
 }
 
-export function standbyState(standby: Standby, node: (id: string) => string, now: number): State {
-  const on = `on ${node(standby.Node)}`;
+export function standbyState(standby: Standby, nodes: ReadonlyMap<string, Node>, now: number): State {
+  const node = nodes.get(standby.Node);
+  const on = `on ${node?.Name ?? "a removed node"}`;
+  const closed = node?.Availability === "drain" ? "drained" : node?.Availability === "pause" ? "paused" : "";
+  if (closed && !standby.Error) return { kind: "waiting", text: `${on} cannot take over while that node is ${closed}` };
   if (standby.State === "current") return standby.Error ? { kind: "failed", text: `${on} is not being updated` } : { kind: "running", text: `${on} is up to date` };
   if (standby.State === "outdated") return { kind: standby.Error ? "failed" : "waiting", text: `${on} has been out of date for ${duration(now - seconds(standby.Since))}` };
   return standby.Error ? { kind: "failed", text: `${on} does not take over` } : { kind: "starting", text: `${on} is taking over` };
@@ -108,7 +111,7 @@ export function volumesOf(records: readonly VolumeRecord[], services: readonly F
       move: users.map((s) => s.VolumeMove).find((m) => m?.Volumes.includes(record.Name) && !hasEnded(m)),
     };
     const wantsStandby = users.some((s) => label(s, "skep.volume.copies") === "2" && at(s.Spec, "Mode", "Replicated", "Replicas") !== 0);
-    const copy = parts.standby ? standbyState(parts.standby, (id) => nodes.get(id)?.Name ?? "a removed node", now) : wantsStandby ? MISSING_STANDBY : undefined;
+    const copy = parts.standby ? standbyState(parts.standby, nodes, now) : wantsStandby ? MISSING_STANDBY : undefined;
     return { ...record, ...parts, ...condition(record, parts.backup, copy, nodes, now) };
   });
 }

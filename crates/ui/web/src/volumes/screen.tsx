@@ -29,7 +29,7 @@ const stateWord = (v: Volume) => v.text || "backed up";
 
 const Words = ({ state }: { state: State }) => <span class={state.kind === "running" ? undefined : state.kind} title={state.text}>{state.text}</span>;
 const Saved = ({ volume: v }: { volume: Volume }) => (v.Services.length > 0 ? <>{v.isDump && "dump: "}<Words state={backupState(v.backup, now())} /></> : null);
-const Standby = ({ volume: v }: { volume: Volume }) => (v.standby ? <Words state={standbyState(v.standby, nodeName, now())} /> : <span class="faint">none</span>);
+const Standby = ({ volume: v }: { volume: Volume }) => (v.standby ? <Words state={standbyState(v.standby, store.Nodes, now())} /> : <span class="faint">none</span>);
 const Users = ({ volume: v }: { volume: Volume }) => (
   v.Services.length > 0 ? <>{v.Services.map((name, i) => <span key={name}>{i > 0 && ", "}<a href={href("services", name)}>{name}</a></span>)}</> : <span class="faint">no service</span>
 );
@@ -87,7 +87,7 @@ export function VolumeScreen({ name }: { name: string }) {
             <button type="button" disabled={!volume.schedule} onClick={() => checkBackups(volume)}>Check…</button>
             <button type="button" disabled={!canRestore(volume)} onClick={() => restoreVolume(volume)}>Restore…</button>
             <button type="button" disabled={!canMove(volume)} onClick={() => moveVolume(volume)}>Move…</button>
-            {home && <button type="button" disabled={!canMove(volume) || store.Nodes.get(home)?.State !== "ready"} onClick={() => moveVolume(volume, home)}>Move back…</button>}
+            {home && <button type="button" disabled={!canMove(volume) || store.Nodes.get(home)?.State !== "ready" || store.Nodes.get(home)?.Availability !== "active"} onClick={() => moveVolume(volume, home)}>Move back…</button>}
           </fieldset>
         )}
       </Title>
