@@ -90,7 +90,7 @@ impl Change {
 pub(super) const CHANGES: &[Change] = &[
     Change {
         effect: "A swarm with public or translated addresses encrypts its traffic when all nodes are upgraded. The MTU of overlay networks falls by 60 bytes",
-        advice: "open UDP 4790 between the nodes, or run `skep swarm update --encryption never`",
+        advice: "open UDP 4790 between the nodes, or run `skep swarm update --encryption never` after the upgrade",
         subject: Subject::Swarm(starts_encryption),
     },
     Change {

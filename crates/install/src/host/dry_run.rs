@@ -27,12 +27,12 @@ pub(super) async fn dry_run(app: &App, matches: &Matches) -> Result<u8, Failure>
     let program = ServerBinary::chosen(matches).await?;
     let members = Members::load(app).await?;
     let chosen = select(&members.nodes, matches.args(), program.as_ref().map(|program| program.machine));
-    if let Ok(chosen) = &chosen {
-        let lines = stream::iter(order(chosen)).map(|node| host(&members, program.as_ref(), node));
+    // The hosts and the changes matter also if the upgrade cannot begin yet.
+    if let Some(listed) = chosen.as_ref().ok().or(matches.args().is_empty().then_some(&members.nodes)) {
+        let lines = stream::iter(order(listed)).map(|node| host(&members, program.as_ref(), node));
         let lines: String = lines.buffered(PARALLEL).collect().await;
         print(&format!("Hosts, in the order of the upgrade:\n{lines}\n"))?;
     }
-    // The changes matter also if the upgrade cannot begin yet.
     let reported = changes(&members).await.and_then(|changes| print(&changes));
     chosen.and(reported).map(|()| 0)
 }
@@ -40,17 +40,24 @@ pub(super) async fn dry_run(app: &App, matches: &Matches) -> Result<u8, Failure>
 /// Returns the line of a host. It may be upgraded in another way than over SSH, so a failed connection is only reported.
 async fn host(members: &Members<'_>, program: Option<&ServerBinary>, node: &Value) -> String {
     let installed = async { Installed::read(&members.connect(node).await?, program).await };
-    let step = next_step(installed.await, quorum_risk(&members.nodes, node));
     let version = text(&node["Description"]["Engine"]["EngineVersion"]);
+    let step = match text(&node["Status"]["State"]) {
+        "ready" => next_step(installed.await, version, quorum_risk(&members.nodes, node)),
+        state => format!("is {state}"),
+    };
     printable(&format!("  {} ({version}): {step}", member::name(node))) + "\n"
 }
 
-fn next_step(installed: Result<Installed, String>, quorum_risk: Option<String>) -> String {
+fn next_step(installed: Result<Installed, String>, version: &str, quorum_risk: Option<String>) -> String {
+    let has_release = version == env!("CARGO_PKG_VERSION");
     match (installed, quorum_risk) {
         (_, Some(risk)) => format!("must wait: {risk}"),
         (Ok(Installed::Same), None) => "is up to date".to_owned(),
+        (Ok(Installed::Other), None) if has_release => "would be upgraded to another build of its release".to_owned(),
         (Ok(Installed::Other), None) => "would be upgraded".to_owned(),
+        (Ok(Installed::Package), None) if has_release => "has this release, from a package".to_owned(),
         (Ok(Installed::Package), None) => "has Skep from a package: upgrade it with the package manager".to_owned(),
+        (Err(cause), None) if has_release => format!("has this release. Its build is not known: {cause}"),
         (Err(cause), None) => format!("cannot be upgraded from here: {cause}. Correct this, or upgrade it on the host"),
     }
 }
@@ -77,12 +84,20 @@ mod tests {
 
     #[test]
     fn only_a_reachable_host_without_a_package_would_be_upgraded() {
-        assert_eq!(next_step(Ok(Installed::Other), None), "would be upgraded");
-        assert!(next_step(Ok(Installed::Package), None).contains("package manager"));
+        assert_eq!(next_step(Ok(Installed::Other), "0.2.0", None), "would be upgraded");
+        assert!(next_step(Ok(Installed::Package), "0.2.0", None).contains("package manager"));
         assert_eq!(
-            next_step(Err("ssh: refused".to_owned()), None),
+            next_step(Err("ssh: refused".to_owned()), "0.2.0", None),
             "cannot be upgraded from here: ssh: refused. Correct this, or upgrade it on the host"
         );
-        assert_eq!(next_step(Ok(Installed::Other), Some("no quorum".to_owned())), "must wait: no quorum");
+        assert_eq!(next_step(Ok(Installed::Other), "0.2.0", Some("no quorum".to_owned())), "must wait: no quorum");
+    }
+
+    #[test]
+    fn host_with_this_release_needs_no_upgrade() {
+        for installed in [Ok(Installed::Package), Err("ssh: refused".to_owned())] {
+            let step = next_step(installed, env!("CARGO_PKG_VERSION"), None);
+            assert!(step.starts_with("has this release") && !step.contains("upgrade"), "{step}");
+        }
     }
 }
