@@ -44,9 +44,9 @@ pub(crate) fn protected_volumes<'a>(service: &'a Value, node: &'a str) -> impl I
     current(service, node).flat_map(|row| rows(row, "Volumes")).filter_map(Value::as_str)
 }
 
-/// Returns the state of a standby's node if it takes no tasks. The standby stays there while no other node is suitable.
-fn closed_node(standby: &Value, nodes: &[Value]) -> Option<&'static str> {
-    match nodes.iter().find(|node| node["ID"] == standby["Node"])?["Spec"]["Availability"].as_str()? {
+/// Returns the state of a node if it takes no tasks. A standby stays there while no other node is suitable.
+fn closed_state(node: &Value) -> Option<&'static str> {
+    match node["Spec"]["Availability"].as_str()? {
         "drain" => Some("drained"),
         "pause" => Some("paused"),
         _ => None,
@@ -57,7 +57,9 @@ fn closed_node(standby: &Value, nodes: &[Value]) -> Option<&'static str> {
 /// `ServiceStatus`.
 #[must_use]
 pub fn without_standby(services: &[Value], nodes: &[Value]) -> Option<String> {
-    let is_usable = |standby: &&Value| closed_node(standby, nodes).is_none();
+    let closed: BTreeSet<&str> =
+        nodes.iter().filter(|node| closed_state(node).is_some()).map(|node| text(node, "/ID")).collect();
+    let is_usable = |standby: &&Value| !closed.contains(text(standby, "/Node"));
     // The standby of a shared volume is listed with only one of its users.
     let standbys = services.iter().flat_map(|service| rows(service, "Standbys")).filter(is_usable);
     let copied: BTreeSet<&str> = standbys.flat_map(|row| rows(row, "Volumes")).filter_map(Value::as_str).collect();
@@ -131,7 +133,8 @@ pub(crate) fn lines(service: &Value, running: &[&Value], nodes: &[Value], names:
         match rows(service, "Standbys").find(|row| row["Slot"] == slot) {
             Some(standby) => {
                 lines.push(describe(&task, standby, names, now));
-                lines.extend(closed_node(standby, nodes).map(|state| {
+                let host = nodes.iter().find(|node| node["ID"] == standby["Node"]);
+                lines.extend(host.and_then(closed_state).map(|state| {
                     let node = names.node(text(standby, "/Node"));
                     format!("    It cannot take over while {node} is {state}: skep node update --availability active {node}")
                 }));

@@ -1,6 +1,6 @@
 //! The settings of a swarm that give the stacks of `skep up` standbys and backups. They become ordinary labels of the services.
 
-use skep_types::spec::{Labels, ServiceSpec};
+use skep_types::spec::Labels;
 
 use crate::{EXPIRES, backup};
 
@@ -109,17 +109,6 @@ pub fn remove(service: &mut Labels, is_chosen: impl Fn(&str) -> bool) {
             add(service, label, &value);
         }
     }
-}
-
-/// True if two specs differ in added labels, and in nothing else.
-#[must_use]
-pub fn is_only_difference(old: &ServiceSpec, new: &ServiceSpec) -> bool {
-    let own = |spec: &ServiceSpec| {
-        let mut spec = spec.clone();
-        remove(&mut spec.labels, |_label| true);
-        spec
-    };
-    old != new && own(old) == own(new)
 }
 
 #[cfg(test)]

@@ -60,7 +60,7 @@ pub struct ListedStack {
     pub name: String,
     /// The latest deploy that has neither failed nor is in progress, without its services. Null if none is known.
     pub current: Option<HistoryEntry>,
-    /// The latest deploy of all, without its services. Null if none is known.
+    /// The latest deploy, without its services. A failed one stays the latest until other files are deployed. Null if none is known.
     pub latest: Option<HistoryEntry>,
     /// The errors of the latest deploy, if it has failed.
     pub errors: Vec<String>,

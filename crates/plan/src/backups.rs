@@ -361,8 +361,8 @@ pub fn finish(store: &Store, service: &Service, id: MoveId, result: &BackupResul
     let failures = item.failures + 1;
     let mut names = std::mem::take(&mut item.together);
     names.push(name.clone());
-    if let Some(at) = repeat_at(store, service, settings, name, attempt.since)
-        && matches!(result, BackupResult::Complete(_))
+    if matches!(result, BackupResult::Complete(_))
+        && let Some(at) = repeat_at(store, service, settings, name, attempt.since)
         && state.next.is_none_or(|next| at < next.at)
     {
         state.next = Some(NextRun { at, offset: offset_at(&state.zone, at) });

@@ -8,7 +8,7 @@
 //! ```
 
 mod backups;
-mod compare;
+pub(crate) mod compare;
 mod defaults;
 mod effects;
 mod files;

@@ -4,12 +4,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use skep_options::{SCHEDULE, SCHEDULE_AFTER, protect};
+use skep_options::{SCHEDULE, SCHEDULE_AFTER};
 use skep_state::Store;
 use skep_types::Time;
 use skep_types::deploy::{Deploy, DeployOrder, DeployStep, OrderedService, StepChange};
 use skep_types::history::STACK_LABEL;
 use skep_types::spec::ServiceSpec;
+
+use crate::stack::compare::{PROTECTION, differs_only_in};
 
 /// Time for which the result of a deploy outlasts its services, so that its client can read it.
 const RESULT_TIME: Duration = Duration::from_secs(60);
@@ -79,7 +81,7 @@ pub fn steps(store: &Store, stack: &str, order: &DeployOrder) -> Result<Vec<Depl
 fn skip_waits_for_protection(store: &Store, steps: &mut Vec<DeployStep>) {
     let only_protects = |step: &DeployStep| {
         let specs = store.service_by_name(&step.service).zip(step.spec.as_ref());
-        step.change == StepChange::Update && specs.is_some_and(|(old, new)| protect::is_only_difference(&old.spec, new))
+        step.change == StepChange::Update && specs.is_some_and(|(old, new)| differs_only_in(&old.spec, new, &[PROTECTION]))
     };
     let mut changes = steps.iter().filter(|step| step.change != StepChange::Keep).peekable();
     if changes.peek().is_some() && changes.all(only_protects) {

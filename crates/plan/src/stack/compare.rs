@@ -1,9 +1,32 @@
 //! Decides whether a service differs from its goal. The equality of whole specs decides, so no field can be forgotten.
 
-use skep_options::{GROUP, SCALE_MAX, SCALE_MIN, SCALE_MODE};
+use skep_options::{GROUP, SCALE_MAX, SCALE_MIN, SCALE_MODE, protect};
 use skep_types::health::HealthConfig;
 use skep_types::object::Service;
 use skep_types::spec::{SelinuxContext, ServiceMode, ServiceSpec, UpdateConfig};
+
+/// Clears a part of a spec that changes without a change of the files.
+pub(crate) type SpecPart = fn(&mut ServiceSpec);
+/// The labels of `skep protect`.
+pub(crate) const PROTECTION: SpecPart = |spec| protect::remove(&mut spec.labels, |_label| true);
+/// The counter of `service update --force`, which also runs a job.
+pub(super) const RESTARTS: SpecPart = |spec| spec.task.force_update = 0;
+/// The number that `service scale` and autoscaling set.
+pub(super) const REPLICAS: SpecPart = |spec| {
+    if let ServiceMode::Replicated { replicas } = &mut spec.mode {
+        *replicas = 0;
+    }
+};
+
+/// True if two specs differ in some of these parts, and in nothing else.
+pub(crate) fn differs_only_in(old: &ServiceSpec, new: &ServiceSpec, parts: &[SpecPart]) -> bool {
+    let rest = |spec: &ServiceSpec| {
+        let mut spec = spec.clone();
+        parts.iter().for_each(|clear| clear(&mut spec));
+        spec
+    };
+    old != new && rest(old) == rest(new)
+}
 
 /// True if two specs have the same effect. Clients differ in the defaults that they send, and in the order of lists.
 pub(super) fn is_equivalent(one: &ServiceSpec, other: &ServiceSpec) -> bool {

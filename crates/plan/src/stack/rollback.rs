@@ -9,8 +9,8 @@ use skep_types::spec::ServiceSpec;
 use skep_types::stack::{Stack, StackNetwork, StackVersion};
 use skep_types::stack_plan::{Notice, StackPlan, StackService};
 
-use super::compare;
-use super::versions::{self, PROTECTION, RESTARTS};
+use super::compare::{self, PROTECTION, RESTARTS};
+use super::versions;
 use crate::deploy::{is_rolled_back, runs_at_each_update};
 
 /// True if the managers have deployed the stack. Its services then belong to one version, and its jobs are migrations.

@@ -7,16 +7,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use skep_options::{EXPIRES, GROUP, SCALE_MAX, protect};
+use skep_options::{EXPIRES, GROUP, SCALE_MAX};
 use skep_state::Store;
 use skep_types::Time;
 use skep_types::deploy::{Deploy, DeployState, StepChange, StepDependency};
 use skep_types::file::FileKind;
 use skep_types::history::{COMPOSE_LABEL, ChangeKind, STACK_LABEL, StackChange};
-use skep_types::spec::{ServiceMode, ServiceSpec};
+use skep_types::spec::ServiceSpec;
 use skep_types::stack::{FIRST_DEPLOY_LABEL, STACKS_FORMAT, STOPPED_LABEL, Stack, StackNetwork, StackVersion, VersionChange};
 
-use super::compare::is_equivalent;
+use super::compare::{PROTECTION, REPLICAS, RESTARTS, SpecPart, differs_only_in, is_equivalent};
 
 /// Max time between two changes of a version. Docker's client asks the registry for the digest of each image in between.
 const GAP: Duration = Duration::from_secs(30);
@@ -70,8 +70,9 @@ pub fn extend(stack: &mut Stack, recorded: Vec<StackChange>, latest: Option<&Dep
                     before.get(&*change.spec.name).copied().flatten().is_some_and(|old| old.spec == change.spec);
             }
         }
-        let is_adjusted = version.state.is_none() && changes_only(stack, &version, &[PROTECTION, RESTARTS, REPLICAS]);
-        version.has_same_files = is_adjusted || (!version.has_failed() && changes_only(stack, &version, &[PROTECTION]));
+        // In a deploy, the files say how many replicas there are.
+        let parts: &[SpecPart] = if version.state.is_none() { &[PROTECTION, RESTARTS, REPLICAS] } else { &[PROTECTION] };
+        version.has_same_files = !version.has_failed() && changes_only(stack, &version, parts);
         if version.has_same_files && version.commit.is_empty() {
             version.commit = stack.current().map(|current| current.commit.clone()).unwrap_or_default();
         }
@@ -79,29 +80,12 @@ pub fn extend(stack: &mut Stack, recorded: Vec<StackChange>, latest: Option<&Dep
     }
 }
 
-/// Clears a part of a spec that changes without a change of the files.
-pub(super) type SpecPart = fn(&mut ServiceSpec);
-/// The labels of `skep protect`.
-pub(super) const PROTECTION: SpecPart = |spec| protect::remove(&mut spec.labels, |_label| true);
-/// The counter of `service update --force`, which also runs a job.
-pub(super) const RESTARTS: SpecPart = |spec| spec.task.force_update = 0;
-const REPLICAS: SpecPart = |spec| {
-    if let ServiceMode::Replicated { replicas } = &mut spec.mode {
-        *replicas = 0;
-    }
-};
-
 /// True if a version has changed some of these parts of its services, and nothing else.
 pub(super) fn changes_only(stack: &Stack, version: &StackVersion, parts: &[SpecPart]) -> bool {
     let before = services(stack, version.number.saturating_sub(1));
-    let rest = |spec: &ServiceSpec| {
-        let mut spec = spec.clone();
-        parts.iter().for_each(|clear| clear(&mut spec));
-        spec
-    };
     let is_minor = |change: &VersionChange| {
         let old = before.get(change.spec.name.as_str()).copied().flatten();
-        old.is_some_and(|old| old.spec != change.spec && rest(&old.spec) == rest(&change.spec))
+        old.is_some_and(|old| differs_only_in(&old.spec, &change.spec, parts))
     };
     let mut changes = version.changes.iter().filter(|change| !change.is_inherited).peekable();
     changes.peek().is_some() && changes.all(is_minor)
