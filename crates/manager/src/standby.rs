@@ -152,7 +152,7 @@ async fn with_ends(shared: &Shared, node: NodeId, mut orders: StandbyOrders) -> 
     let is_unknown = |report: &StandbyReport| orders.duties.iter().all(|duty| duty.standby.id != report.id);
     // The write proves that this manager still leads. The tables of a former leader may lack a standby that exists.
     if reports.iter().any(is_unknown) && shared.write_ops(Vec::new()).await.is_ok() {
-        add_ends(&shared.store(), &reports, &mut orders);
+        add_ends(&shared.store(), node, &reports, &mut orders);
     }
     orders
 }

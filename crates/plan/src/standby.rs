@@ -4,6 +4,7 @@
 //! tables, and nodes can get each order several times.
 
 mod directory;
+mod ends;
 mod step;
 
 use std::collections::BTreeMap;
@@ -24,13 +25,14 @@ use crate::moving::{desired_task, image_order, in_progress, installed, name, slo
 use crate::needs_no_update;
 use crate::placement::can_run;
 use crate::volume::{self, Ties, User, is_returning};
+pub use ends::add_ends;
 pub use step::{PrimaryState, StandbyFacts, StandbyVerdict, judge_standby};
 
 /// Time after which a standby that is down is replaced. A reboot takes less, and a new standby needs all files.
 const REPLACE_AFTER: Duration = Duration::from_secs(600);
 /// Time for which a primary whose daemon has stopped is awaited. Its task is frozen, and the standby has every write.
 const RESTART: Duration = Duration::from_secs(10);
-/// Max failovers that a service remembers. A former primary needs its entry when it returns.
+/// Max failovers that a service remembers. A former primary of version 0.2.0 needs its entry when it returns.
 const MAX_FAILOVERS: usize = 32;
 /// Max length of an error in characters.
 const MAX_ERROR: usize = 300;
@@ -80,19 +82,6 @@ pub fn is_calm(store: &Store, reports: &StandbyReports) -> bool {
     // Further reports are those of standbys that have ended.
     reports.values().map(Vec::len).sum::<usize>() == 2 * all().count()
         && all().all(|standby| is_working(standby) && confirms(standby.primary, standby) && confirms(standby.node, standby))
-}
-
-/// Adds the end of the reported standbys that are not in the tables. Only a leader with the newest tables may send this.
-pub fn add_ends(store: &Store, reports: &[StandbyReport], orders: &mut StandbyOrders) {
-    for id in reports.iter().map(|report| report.id) {
-        if store.with_standbys().flat_map(|service| &service.standbys).any(|standby| standby.id == id) {
-            continue;
-        }
-        match store.services().flat_map(|service| &service.failovers).any(|failover| failover.id == id) {
-            true => orders.replaced.push(id),
-            false => orders.ended.push(id),
-        }
-    }
 }
 
 /// Returns the standby of a volume's recorded files, with the service that stores it.

@@ -145,7 +145,7 @@ impl Host {
         Some(match self.role.as_ref()? {
             Role::Primary(lease) => {
                 let request = lease.request(self.container.is_none_or(|lease| lease.is_some()), clock);
-                StandbyReport { id, version: lease.version(), request, copy: None, unheard: None, error: None }
+                StandbyReport { id, version: lease.version(), request, ..StandbyReport::default() }
             }
             Role::Standby(lease) => {
                 // In real time, for the comparison with the loss.
@@ -154,7 +154,7 @@ impl Host {
                 let (step, version) = lease.step();
                 let is_installed = step == StandbyStep::Installing;
                 let request = if is_installed { Some(StepRequest::Switch) } else { lease.request(copy.is_some(), clock) };
-                StandbyReport { id, version, request, copy, unheard: None, error: None }
+                StandbyReport { id, version, request, copy, ..StandbyReport::default() }
             }
         })
     }

@@ -109,6 +109,12 @@ impl PrimaryLease {
         (!is_free).then_some(if self.is_released { Duration::ZERO } else { self.until })
     }
 
+    /// True if containers need a lease, and this daemon has none for them.
+    #[must_use]
+    pub fn has_ended(&self, now: Duration) -> bool {
+        self.limit().is_some_and(|until| until <= now)
+    }
+
     /// Notes the answer to a heartbeat that was sent at `sent`. An answer can be late, so the lease counts from that time.
     pub fn answer(&mut self, answer: LeaseAnswer, sent: Duration, now: Duration) {
         if sent < self.asked {

@@ -130,7 +130,7 @@ pub struct StandbyOrders {
     pub images: Vec<(MoveId, ImageOrder)>,
     /// Standbys that have ended.
     pub ended: Vec<MoveId>,
-    /// Standbys that have ended because they took over. Containers of their former primaries must not continue.
+    /// Standbys that have ended, and whose primaries no longer have the files in use. Their containers must not continue.
     pub replaced: Vec<MoveId>,
 }
 
@@ -161,6 +161,9 @@ pub struct StandbyReport {
     /// For the node with the copy: the time since the start of its daemon, as long as it has not heard from the primary.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unheard: Option<Duration>,
+    /// For the primary: its volumes, while it has no lease. Their containers are frozen.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub frozen: Vec<String>,
     /// The reason why the node cannot do its work.
     pub error: Option<String>,
 }

@@ -1,5 +1,6 @@
 //! Tests that tasks start only with the newest files of their volumes, whatever happens to their services and nodes.
 
+mod frozen;
 mod groups;
 mod returned;
 mod split;
@@ -173,8 +174,7 @@ impl Swarm {
             version: standby.version,
             request: Some(request),
             copy,
-            unheard: None,
-            error: None,
+            ..StandbyReport::default()
         };
         self.follow_standbys(&[(node, vec![report])].into());
     }

@@ -61,8 +61,7 @@ impl Testbed {
             version: standby.version,
             request: Some(request),
             copy,
-            unheard: None,
-            error: None,
+            ..StandbyReport::default()
         };
         self.follow(&[(node, vec![report.clone()])].into());
         report
@@ -89,7 +88,7 @@ fn task_continues_on_its_standby_and_gets_a_new_one() {
     w.follow(&StandbyReports::new());
     assert!(w.standby().primary == old.node && w.standby().node != old.primary && w.standby().id != old.id);
     let mut ends = Default::default();
-    add_ends(&w.store, &[report, StandbyReport::default()], &mut ends);
+    add_ends(&w.store, old.primary, &[report, StandbyReport::default()], &mut ends);
     assert_eq!((ends.replaced, ends.ended.len()), (vec![old.id], 1));
 }
 
@@ -306,7 +305,7 @@ fn standby_that_was_down_too_waits_for_its_primary() {
             request: Some(StepRequest::TakeOver),
             copy: Some(CopyAge::default()),
             unheard: Some(Duration::from_secs(unheard)),
-            error: None,
+            ..StandbyReport::default()
         };
         w.follow(&[(old.node, vec![report])].into());
         assert_eq!(w.standby().step, step);

@@ -138,6 +138,7 @@ impl Disk {
             request: primary.lease.request(true, clock),
             copy: None,
             unheard: None,
+            frozen: if primary.lease.has_ended(clock) { self.duties[id].duty.standby.volumes.clone() } else { Vec::new() },
             error: primary.error.clone(),
         });
         let keepers = roles.keepers.iter().map(|(id, keeper)| {
@@ -151,6 +152,7 @@ impl Disk {
                 request,
                 copy,
                 unheard: keeper.lease.unheard(clock),
+                frozen: Vec::new(),
                 error: keeper.error.clone(),
             }
         });

@@ -242,6 +242,7 @@ impl Lies<'_> {
         for (id, version) in standbys.chain([(MoveId(7), 0)]) {
             report.standbys.push(StandbyReport {
                 unheard: None,
+                frozen: store.volumes().map(|record| record.claim.name.clone()).collect(),
                 id,
                 version: self.one(&[version, version, u64::MAX]),
                 request: Some(self.one(&[StepRequest::MarkOutdated, StepRequest::MarkCurrent, StepRequest::TakeOver])),

@@ -134,6 +134,7 @@ impl Keeper {
             request,
             copy,
             unheard: state.lease.unheard(now),
+            frozen: Vec::new(),
             error: state.error.clone().or(unrelated),
         }
     }
