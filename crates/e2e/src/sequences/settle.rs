@@ -47,6 +47,21 @@ impl Losses {
     }
 }
 
+/// The loss of failovers, as Skep reports it.
+struct ReportedLoss {
+    seconds: f64,
+    /// Time of their oldest copy, on the clock of the journal.
+    since: f64,
+}
+
+impl ReportedLoss {
+    /// True if a task lacks no more than this. A volume may only be empty if it was copied before its first row.
+    fn covers(&self, start: &Start) -> bool {
+        let was_empty = start.missing[0].first().is_some_and(|first| first + TOLERANCE >= self.since);
+        start.missing_seconds() <= self.seconds + TOLERANCE && (was_empty || !start.found[0].is_empty())
+    }
+}
+
 /// Returns the commands at the ends of lines, without the word `skep`.
 pub(super) fn advice(why: &str) -> Vec<&str> {
     let current = why.split("Latest errors:").next().unwrap_or_default();
@@ -84,8 +99,8 @@ impl Sequence {
                     self.swarm.note(&format!("reader: {start}"));
                     self.count("starts of other users of the volumes");
                     // It may start before the database has, after a failover.
-                    let is_failover = self.is_fault() && start.missing_seconds() <= self.reported_loss(false)? + TOLERANCE;
-                    if !(start.is_complete() || self.losses.is_accepted || is_failover && !start.found[0].is_empty()) {
+                    let is_failover = self.is_fault() && self.reported_loss(false)?.covers(&start);
+                    if !(start.is_complete() || self.losses.is_accepted || is_failover) {
                         return Err(format!("another user of the volumes has other files: {start}"));
                     }
                 }
@@ -120,27 +135,31 @@ impl Sequence {
             return Err(format!("a planned action has lost rows: {start}"));
         }
         let reported = self.reported_loss(true)?;
-        if reported == 0.0 || start.missing_seconds() > reported + TOLERANCE || start.found[0].is_empty() {
-            return Err(format!("Skep reports a loss of {reported:.1} s, but {start}"));
+        if reported.seconds == 0.0 || !reported.covers(start) {
+            return Err(format!("Skep reports a loss of {:.1} s, but {start}", reported.seconds));
         }
         self.count("losses that Skep reported");
         crate::that(start.is_one_moment(), format!("the volumes are from different moments: {start}"))
     }
 
-    /// Returns the seconds that new failovers have lost, according to Skep. With `consumes`, they explain no further loss.
-    fn reported_loss(&mut self, consumes: bool) -> Result<f64, Finding> {
+    /// Returns what new failovers have lost, according to Skep. With `consumes`, they explain no further loss.
+    fn reported_loss(&mut self, consumes: bool) -> Result<ReportedLoss, Finding> {
         let service = until("the service", || self.swarm.service())?;
-        let mut seconds = 0.0;
+        let mut loss = ReportedLoss { seconds: 0.0, since: f64::INFINITY };
         for failover in service["Failovers"].as_array().into_iter().flatten() {
             let time = failover["Time"].to_string();
             if !self.losses.failovers.contains(&time) {
-                seconds += failover["Missing"].as_f64().ok_or_else(|| format!("invalid failover: {failover}"))? / 1e9;
+                let fields = failover["Missing"].as_f64().zip(failover["CopiedAt"].as_str().and_then(skep_units::date::parse));
+                let (missing, copied) = fields.ok_or_else(|| format!("invalid failover: {failover}"))?;
+                let age = (i128::from(skep_types::clock::now().0) - copied) as f64 / 1e9;
+                loss.seconds += missing / 1e9;
+                loss.since = loss.since.min(rows::now() - age);
             }
             if consumes {
                 self.losses.failovers.insert(time);
             }
         }
-        Ok(seconds)
+        Ok(loss)
     }
 
     /// True if the managers want only the latest writer to run, and it does.
