@@ -75,10 +75,7 @@ mod tests {
         let mut node = Node::new(NodeId(1), Role::Worker, Availability::Active);
         "node1".clone_into(&mut node.description.hostname);
         let claim = VolumeClaim { name: "pg".to_owned(), generation: 1, files: ClaimedFiles::Any };
-        node.volumes.insert(
-            "pg".to_owned(),
-            VolumeRecord { claim, holder: node.id, since: Time(1), apart: BTreeSet::new(), backup: None },
-        );
+        node.volumes.insert("pg".to_owned(), VolumeRecord { claim, holder: node.id, since: Time(1), apart: BTreeSet::new() });
         for (wait, effect) in [("forever", "db waits until the files have moved"), ("2m", "db starts elsewhere without")] {
             let mut db = service(1, "db", 1, ("skep.volume.wait", wait));
             assert_eq!(volume_warnings(&db, &[&db], &[&node]), [""; 0]);

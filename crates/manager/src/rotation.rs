@@ -250,6 +250,7 @@ pub(crate) mod tests {
             busy: false,
             replace_at: None,
             volumes: Default::default(),
+            backups: Default::default(),
             underlay: Default::default(),
         }
     }

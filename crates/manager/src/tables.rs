@@ -332,6 +332,7 @@ mod tests {
             state_since: Time::default(),
             busy: true,
             replace_at: Some(Time(7)),
+            backups: Default::default(),
             underlay: Default::default(),
             volumes: Default::default(),
         };

@@ -75,7 +75,7 @@ fn reported(n: &Node) -> usize {
 
 fn volumes(n: &Node) -> usize {
     let reported = n.description.volumes.iter().flat_map(|volumes| volumes.by_name.keys().chain(&volumes.of_socket));
-    let backups = n.volumes.values().filter_map(|record| Some(2 * PART + record.backup.as_ref()?.to.len()));
+    let backups = n.backups.iter().map(|(name, backup)| 2 * PART + name.len() + backup.to.len());
     n.volumes.values().map(|record| claim(&record.claim)).chain(backups).chain(reported.map(|name| 2 * PART + name.len())).sum()
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use imbl::OrdSet;
 use skep_types::object::{Cluster, Node, Service, Task, Version};
 use skep_types::stamp::{MAX_VOLUMES, NodeVolume};
-use skep_types::volume_record::{LostHolder, VolumeRecord};
+use skep_types::volume_record::{LostHolder, RecordedBackup, VolumeRecord};
 use skep_types::{NodeId, ServiceId, Time};
 
 use crate::{ObjectKey, Op, Store, Transaction};
@@ -32,6 +32,13 @@ impl Store {
     pub fn volume(&self, name: &str) -> Option<&VolumeRecord> {
         let held = under(&self.index.holders, name, NODES).find_map(|id| self.nodes.get(&id)?.volumes.get(name));
         held.or_else(|| self.lost_volumes().iter().find(|record| record.claim.name == name))
+    }
+
+    /// Returns the latest scheduled backup of a volume with a record.
+    #[must_use]
+    pub fn recorded_backup(&self, name: &str) -> Option<&RecordedBackup> {
+        let holder = self.volume(name)?.holder;
+        self.node(holder).map(|node| &node.backups).or_else(|| Some(&self.lost_holder(holder)?.backups))?.get(name)
     }
 
     /// The records of all volumes.
@@ -108,8 +115,21 @@ impl<'a> VolumeChanges<'a> {
         if holder.is_none_or(|holder| holder.volumes.len() >= MAX_VOLUMES && !holder.volumes.contains_key(&name)) {
             return false;
         }
+        let backup = self.store.recorded_backup(&name).cloned();
         self.remove(&name);
-        self.node(record.holder).map(|holder| holder.volumes.insert(name, record)).is_some()
+        let Some(holder) = self.node(record.holder) else { return false };
+        // Version 0.2.0 leaves the backups of the records that it removes.
+        holder.backups.retain(|name, _| holder.volumes.contains_key(name));
+        holder.backups.extend(backup.map(|backup| (name.clone(), backup)));
+        holder.volumes.insert(name, record);
+        true
+    }
+
+    /// Notes the latest backup of a volume, if its holder is in the swarm.
+    pub fn note_backup(&mut self, record: &VolumeRecord, backup: RecordedBackup) {
+        if let Some(holder) = self.node(record.holder) {
+            holder.backups.insert(record.claim.name.clone(), backup);
+        }
     }
 
     /// Deletes a record.
@@ -117,9 +137,11 @@ impl<'a> VolumeChanges<'a> {
         let Some(holder) = self.store.volume(name).map(|record| record.holder) else { return };
         if let Some(node) = self.node(holder) {
             node.volumes.remove(name);
+            node.backups.remove(name);
         } else if let Some(stored) = self.store.cluster() {
             let cluster = self.cluster.get_or_insert_with(|| Cluster::clone(stored));
             cluster.lost_volumes.retain(|record| record.claim.name != name);
+            cluster.lost_holders.entry(holder).and_modify(|lost| drop(lost.backups.remove(name)));
         }
     }
 
@@ -146,7 +168,10 @@ pub fn keep_lost_volumes(cluster: &mut Cluster, node: &Node, now: Time) {
     cluster.lost_volumes.extend(node.volumes.values().cloned());
     cluster.lost_volumes.drain(..cluster.lost_volumes.len().saturating_sub(MAX_LOST));
     let name = node.name().to_owned();
-    cluster.lost_holders.insert(node.id, LostHolder { name, since: if node.has_left() { node.state_since } else { now } });
+    let since = if node.has_left() { node.state_since } else { now };
+    cluster.lost_holders.insert(node.id, LostHolder { name, since, backups: node.backups.clone() });
     let holders: BTreeSet<NodeId> = cluster.lost_volumes.iter().map(|record| record.holder).collect();
     cluster.lost_holders.retain(|id, _| holders.contains(id));
+    let names: BTreeSet<&String> = cluster.lost_volumes.iter().map(|record| &record.claim.name).collect();
+    cluster.lost_holders.values_mut().for_each(|lost| lost.backups.retain(|name, _| names.contains(name)));
 }

@@ -15,7 +15,7 @@ use crate::spec::{Availability, ClusterSpec, GenericResource, NetworkSpec, NodeS
 use crate::stamp::{NodeVolume, NodeVolumes};
 use crate::token::LimitedToken;
 use crate::underlay::{HostKey, HostNetwork, NodeUnderlay, Reach, SwarmTunnel, WayIn, is_default};
-use crate::volume_record::{LostHolder, VolumeRecord};
+use crate::volume_record::{LostHolder, RecordedBackups, VolumeRecord};
 use crate::wireguard::PublicKey;
 use crate::{ClusterId, IpNet, Ipv4Net, Ipv6Net, NetworkId, NodeId, Secret, Time};
 
@@ -371,6 +371,9 @@ pub struct Node {
     /// The records of the volumes whose holder the node is, by name. At most [`crate::stamp::MAX_VOLUMES`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub volumes: BTreeMap<String, VolumeRecord>,
+    /// The backups of these volumes.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub backups: RecordedBackups,
     /// The way to the node.
     #[serde(default, skip_serializing_if = "is_default")]
     pub underlay: NodeUnderlay,
@@ -415,6 +418,7 @@ impl Node {
             busy: false,
             replace_at: None,
             volumes: BTreeMap::new(),
+            backups: BTreeMap::new(),
             underlay: NodeUnderlay::default(),
         }
     }

@@ -3,7 +3,7 @@
 //!
 //! Records are stored with their nodes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -28,10 +28,11 @@ pub struct VolumeRecord {
     /// Services that have their own files under this name on other nodes, as with Docker. The record does not apply to them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub apart: BTreeSet<ServiceId>,
-    /// The latest scheduled backup of any service.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub backup: Option<Box<RecordedBackup>>,
 }
+
+/// The latest scheduled backup of each volume of a holder, by any service. They are not in the records, because version 0.2.0 cannot
+/// remove a record with a field that it does not know.
+pub type RecordedBackups = BTreeMap<String, RecordedBackup>;
 
 /// A holder of volumes that was removed from the swarm.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +41,9 @@ pub struct LostHolder {
     pub name: String,
     /// Time at which it left, or else was removed.
     pub since: Time,
+    /// The backups of its volumes.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub backups: RecordedBackups,
 }
 
 /// A backup of a volume.

@@ -50,6 +50,8 @@ pub(crate) async fn list(State(app): State<ApiState>) -> Handled {
         let is_required = users.clone().any(|service| is_required(service));
         let copies = copies.get(name).into_iter().flatten().filter(|copy| copy.node_id != record.holder.to_string());
         let reported = by_id.get(&record.holder).and_then(|holder| holder.volume(name));
+        let lost = || Some(&cluster.lost_holders.get(&record.holder)?.backups);
+        let backups = by_id.get(&record.holder).map(|holder| &holder.backups).or_else(lost);
         SwarmVolume {
             name: name.clone(),
             node_id: record.holder.to_string(),
@@ -62,7 +64,7 @@ pub(crate) async fn list(State(app): State<ApiState>) -> Handled {
             directory: directories.get(name).map(|path| (*path).clone()),
             missing: reported.is_some_and(|volume| !matches!(record.claim.admit(&volume), Admission::Granted(_))),
             copies: copies.cloned().collect(),
-            backup: record.backup.as_ref().map(|backup| backup.last.at.rfc3339()),
+            backup: backups.and_then(|all| all.get(name)).map(|backup| backup.last.at.rfc3339()),
         }
     };
     Ok(Json(records.into_iter().map(shown).collect::<Vec<_>>()).into_response())

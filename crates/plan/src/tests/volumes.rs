@@ -281,6 +281,32 @@ fn constraints_and_removal_of_the_node_end_the_wait() {
 }
 
 #[test]
+fn recorded_backup_outlives_its_holder_and_ends_with_its_record() {
+    use skep_state::VolumeChanges;
+    use skep_types::backup::LastBackup;
+    use skep_types::volume_record::RecordedBackup;
+
+    let mut w = database(2, "1h");
+    let home = NodeId(w.place());
+    let change = |w: &mut Testbed, change: &dyn Fn(&mut VolumeChanges<'_>)| {
+        let mut changes = VolumeChanges::new(&w.store);
+        change(&mut changes);
+        w.write(changes.into_writes().into_iter().map(|(_, _, op)| op).collect());
+    };
+    let record = w.store.volume("pg").unwrap().clone();
+    let backup = RecordedBackup { to: "/mnt/nas".to_owned(), last: LastBackup { at: w.now, node: home, size: 1, sent: 1 } };
+    change(&mut w, &|changes| changes.note_backup(&record, backup.clone()));
+    let mut cluster = (**w.store.cluster().unwrap()).clone();
+    skep_state::keep_lost_volumes(&mut cluster, w.store.node(home).unwrap(), w.now);
+    w.write(vec![Op::DeleteNode(home), Op::PutCluster(Box::new(cluster))]);
+    assert_eq!(w.store.recorded_backup("pg"), Some(&backup));
+    w.settle();
+    assert_eq!((w.store.volume("pg").unwrap().holder.0, w.store.recorded_backup("pg")), (3 - home.0, Some(&backup)));
+    change(&mut w, &|changes| changes.remove("pg"));
+    assert!(w.store.nodes().all(|node| node.backups.is_empty()) && w.store.lost_holder(home).unwrap().backups.is_empty());
+}
+
+#[test]
 fn update_neither_fails_nor_leaves_while_the_node_is_away() {
     let mut w = database(3, "10m");
     let home = w.place();

@@ -31,8 +31,7 @@ pub fn record_at(store: &Store, name: &str, node: NodeId, now: Time) -> VolumeRe
     let files = store.node(node).and_then(|node| node.volume(name)?.files);
     let files = files.map_or(ClaimedFiles::Any, |files| ClaimedFiles::Stamped(files.stamp));
     let apart = old.iter().flat_map(|old| &old.apart).filter(|id| store.service(**id).is_some()).copied().collect();
-    let backup = old.and_then(|old| old.backup.clone());
-    VolumeRecord { claim: VolumeClaim { name: name.to_owned(), generation, files }, holder: node, since: now, apart, backup }
+    VolumeRecord { claim: VolumeClaim { name: name.to_owned(), generation, files }, holder: node, since: now, apart }
 }
 
 /// Writes or deletes records. Returns the result of `change`.

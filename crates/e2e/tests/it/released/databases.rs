@@ -62,6 +62,23 @@ impl<'a> Database<'a> {
         });
     }
 
+    /// Adds scheduled backups, and waits until the managers have recorded the first one.
+    pub(super) fn back_up(&self) {
+        let labels =
+            "--label-add 'skep.backup=0 0 29 2 *' --label-add skep.backup.to=$PWD/backups --label-add skep.backup.secret=key";
+        let dir = self.bed.scratch().display();
+        let name = self.name;
+        let prepare = format!("cd {dir} && mkdir backups && seq 40 | tr -d '\\n' | skep secret create key -");
+        let _ = self
+            .bed
+            .sh("manager", &format!("{prepare} && skep service update -d {labels} {name} && skep volume backup {name}_a"))
+            .ok();
+        wait("the recorded backup", || {
+            let volumes = self.bed.api("manager", "GET", "/skep/v1/swarm-volumes", None)?;
+            that(volumes.as_array().into_iter().flatten().any(|volume| volume["Backup"].is_string()), &volumes)
+        });
+    }
+
     /// Moves the volumes to the next host, with the command line of a release.
     pub(super) fn move_on(&mut self, program: &Path) {
         let task = self.journal.task().to_owned();

@@ -230,6 +230,7 @@ fn databases_keep_their_rows_through_upgrades_and_a_downgrade() {
     };
     install(&binary(), [&mut plain, &mut copied]);
     plain.move_on(&binary());
+    plain.back_up();
     install(&old, [&mut plain, &mut copied]);
     plain.move_on(&old);
     copied.fail_over();
