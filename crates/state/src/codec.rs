@@ -1,6 +1,6 @@
 //! Serializes tables and transactions as MessagePack with field names, so that neighbouring releases can read each
 //! other's data. A field that this release does not know is stored next to its object, and is included in snapshots and
-//! in every new value of the object. Such a field is never lost or modified.
+//! in every new value of the object. Such a field stays as it is, until the part of the object that contains it is removed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -65,6 +65,17 @@ impl Unknown {
         (!found.is_empty()).then_some(Self(Value::Map(found)))
     }
 
+    /// Leaves out the fields of those parts of an object that a change has removed. They would bring back incomplete parts.
+    fn after_change(&self, old: &Value, new: &Value) -> Self {
+        let Value::Map(fields) = &self.0 else { return self.clone() };
+        let kept = |(key, below): &(Value, Value)| match part(old, key) {
+            // An unknown field, or the length of an array.
+            None => Some((key.clone(), below.clone())),
+            Some(old) => Some((key.clone(), Self(below.clone()).after_change(old, part(new, key)?).0)),
+        };
+        Self(Value::Map(fields.iter().filter_map(kept).collect()))
+    }
+
     /// Inserts the fields at their original positions, as far as those still exist. Existing values are kept.
     fn add_to(&self, object: &mut Value) {
         fn add(fields: &Value, to: &mut Value) {
@@ -98,6 +109,15 @@ impl Unknown {
 }
 
 /// Returns the entry of a map or an array.
+fn part<'a>(tree: &'a Value, key: &Value) -> Option<&'a Value> {
+    match tree {
+        Value::Map(map) => map.iter().find(|(k, _)| k == key).map(|(_, v)| v),
+        Value::Array(list) => list.get(usize::try_from(key.as_u64()?).ok()?),
+        _ => None,
+    }
+}
+
+/// Like [`part`], for a change.
 fn entry(tree: &mut Value, key: Value) -> Option<&mut Value> {
     match tree {
         Value::Map(map) => map.iter_mut().find(|(k, _)| *k == key).map(|(_, v)| v),
@@ -268,6 +288,20 @@ impl Store {
         self.unknown.extend(transaction.unknown.iter().map(|(key, fields)| (*key, Arc::new(fields.clone()))));
     }
 
+    /// Returns a stored object as a tree. It is nil for a revision, which never changes.
+    fn tree_of(&self, key: ObjectKey) -> Result<Value, Unreadable> {
+        let bytes = match key {
+            ObjectKey::Cluster => self.cluster().map(|object| encode(&**object)),
+            ObjectKey::Node(id) => self.node(id).map(|object| encode(&**object)),
+            ObjectKey::Service(id) => self.service(id).map(|object| encode(&**object)),
+            ObjectKey::Task(id) => self.task(id).map(|object| encode(&**object)),
+            ObjectKey::Network(id) => self.network(id).map(|object| encode(&**object)),
+            ObjectKey::File(id) => self.file(id).map(|object| encode(&**object)),
+            ObjectKey::Revision(..) => None,
+        };
+        bytes.map_or(Ok(Value::Nil), |bytes| tree(&bytes?))
+    }
+
     /// Serializes a transaction together with the stored unknown fields of its objects.
     ///
     /// # Errors
@@ -276,8 +310,13 @@ impl Store {
         if self.unknown.is_empty() {
             return encode(transaction);
         }
-        let of = |key: ObjectKey| Some((key, (**self.unknown.get(&key)?).clone()));
-        let carried: BTreeMap<ObjectKey, Unknown> = transaction.ops.iter().filter_map(Op::puts).filter_map(of).collect();
+        let mut carried = BTreeMap::new();
+        for op in &transaction.ops {
+            let Some((key, fields)) = op.puts().and_then(|key| self.unknown.get_key_value(&key)) else { continue };
+            let new = tree(&encode(op)?)?;
+            let object = new.as_map().and_then(|named| named.first()).map_or(&Value::Nil, |(_, object)| object);
+            carried.insert(*key, fields.after_change(&self.tree_of(*key)?, object));
+        }
         encode(&Transaction { unknown: carried.into_iter().collect(), ..transaction.clone() })
     }
 }

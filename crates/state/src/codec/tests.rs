@@ -8,6 +8,8 @@ use skep_types::object::{Meta, Network, Node, Service};
 use skep_types::spec::{
     Availability, EndpointSpec, NetworkSpec, PortConfig, Protocol, PublishMode, Role, ServiceMode, ServiceSpec, TaskSpec,
 };
+use skep_types::stamp::{ClaimedFiles, VolumeClaim};
+use skep_types::volume_record::VolumeRecord;
 use skep_types::{NetworkId, NodeId, ServiceId, Time};
 
 fn node() -> Node {
@@ -119,6 +121,29 @@ fn changed_object_keeps_unknown_fields() {
     let mut after = store.clone();
     after.apply(8, &decoded).unwrap();
     assert_eq!(after.unknown, store.unknown);
+}
+
+#[test]
+fn removed_part_of_an_object_takes_its_unknown_fields_along() {
+    let holder = |names: &[&str]| {
+        let record = |name: &&str| {
+            let claim = VolumeClaim { name: (*name).to_owned(), generation: 1, files: ClaimedFiles::Any };
+            (claim.name.clone(), VolumeRecord { claim, holder: NodeId(1), since: Time(1), apart: Default::default() })
+        };
+        let node = Node { volumes: names.iter().map(record).collect(), ..node() };
+        Transaction::new(Time(5), vec![], vec![Op::PutNode(Box::new(node))])
+    };
+    let mut newer = tree(&encode(&holder(&["a", "b"])).unwrap()).unwrap();
+    for path in [&[][..], &["volumes", "a"], &["volumes", "b"]] {
+        grow(at(&mut newer, &["ops", "0", "PutNode"]), path, 1);
+    }
+    let mut store = Store::default();
+    store.apply(7, &Transaction::decode(&bytes(&newer).unwrap()).unwrap()).unwrap();
+    for names in [&["b"][..], &[]] {
+        let decoded = Transaction::decode(&store.encode(&holder(names)).unwrap()).unwrap();
+        assert_eq!(decoded.ops, holder(names).ops);
+        assert_eq!(decoded.unknown[0].1.0.to_string().matches("of_the_future").count(), 1 + names.len());
+    }
 }
 
 #[test]
