@@ -43,6 +43,18 @@ impl NetworkManager {
     /// nodes and to the given managers, and adds findings.
     #[boxed]
     pub async fn report(&self, probe: bool, managers: Vec<(NodeId, String)>) -> NetworkReport {
+        let (report, probed) = self.inspect(probe, managers.clone()).await;
+        let size = || self.with(|core| Ok(core.member.as_ref().map(SwarmMember::mesh_mtu)));
+        // A new swarm may begin to encrypt during the probes. The tunnel then drops the packets of the former size.
+        if probed.is_some() && size().await.is_ok_and(|size| size != probed) {
+            return self.inspect(probe, managers).await.0;
+        }
+        report
+    }
+
+    /// Makes a report. Also returns the size of the probes for other nodes, if it has sent any.
+    #[boxed]
+    async fn inspect(&self, probe: bool, managers: Vec<(NodeId, String)>) -> (NetworkReport, Option<u32>) {
         let mut out = NetworkReport::default();
         let mut seen = Observations { features: self.host().features(), ..Observations::default() };
         out.features = seen.features.named().into_iter().map(|(name, there)| (name.to_owned(), there)).collect();
@@ -53,7 +65,7 @@ impl NetworkManager {
                 "a change of the networks has not ended within {seconds} s, so nothing was checked. Check whether the disk of the data \
                  root accepts writes, and read `dmesg`"
             ));
-            return out;
+            return (out, None);
         };
         let (spaces, member, instance) = all.unwrap_or_default();
         if let Some(member) = &member {
@@ -79,9 +91,10 @@ impl NetworkManager {
         let names = self.with(|core| Ok(core.names_report())).await.unwrap_or_default();
         (out.names, seen.resolvers) = names;
         if !probe {
-            return out;
+            return (out, None);
         }
         seen.member = member.is_some();
+        let probed = member.as_ref().map(SwarmMember::mesh_mtu);
         seen.tunnels = self.with(|core| Ok(TunnelCheck::plan(&core.facts()))).await.unwrap_or_default();
         let own = managers.iter().find(|(node, _)| Some(*node) == out.node);
         let manager_port = own.and_then(|(_, addr)| hostport::split(addr).1?.parse().ok());
@@ -107,7 +120,7 @@ impl NetworkManager {
             Ok(found) => found,
             Err(error) => fault(format!("some checks failed: {error}. Check the daemon's log, and run the command again")),
         };
-        out
+        (out, probed)
     }
 }
 
