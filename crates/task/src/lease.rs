@@ -111,7 +111,7 @@ impl PrimaryLease {
 
     /// True if containers need a lease, and this daemon has none for them.
     #[must_use]
-    pub fn has_ended(&self, now: Duration) -> bool {
+    pub fn has_expired(&self, now: Duration) -> bool {
         self.limit().is_some_and(|until| until <= now)
     }
 

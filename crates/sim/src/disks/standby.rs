@@ -138,7 +138,7 @@ impl Disk {
             request: primary.lease.request(true, clock),
             copy: None,
             unheard: None,
-            frozen: if primary.lease.has_ended(clock) { self.duties[id].duty.standby.volumes.clone() } else { Vec::new() },
+            frozen: if primary.lease.has_expired(clock) { self.duties[id].duty.standby.volumes.clone() } else { Vec::new() },
             error: primary.error.clone(),
         });
         let keepers = roles.keepers.iter().map(|(id, keeper)| {

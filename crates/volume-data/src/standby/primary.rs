@@ -136,7 +136,7 @@ impl Primary {
             request,
             copy: None,
             unheard: None,
-            frozen: if state.lease.has_ended(self.now()) { self.volumes.clone() } else { Vec::new() },
+            frozen: if state.lease.has_expired(self.now()) { self.volumes.clone() } else { Vec::new() },
             error: state.errors.iter().flatten().next().cloned(),
         }
     }
