@@ -118,8 +118,7 @@ impl<'a> VolumeChanges<'a> {
         let backup = self.store.recorded_backup(&name).cloned();
         self.remove(&name);
         let Some(holder) = self.node(record.holder) else { return false };
-        // Version 0.2.0 leaves the backups of the records that it removes.
-        holder.backups.retain(|name, _| holder.volumes.contains_key(name));
+        holder.backups.remove(&name);
         holder.backups.extend(backup.map(|backup| (name.clone(), backup)));
         holder.volumes.insert(name, record);
         true
@@ -147,7 +146,11 @@ impl<'a> VolumeChanges<'a> {
 
     /// Returns the writes, each with its object and the version on which it is based.
     #[must_use]
-    pub fn into_writes(self) -> Vec<(ObjectKey, Version, Op)> {
+    pub fn into_writes(mut self) -> Vec<(ObjectKey, Version, Op)> {
+        // Version 0.2.0 leaves the backups of the records that it removes.
+        for node in self.nodes.values_mut() {
+            node.backups.retain(|name, _| node.volumes.contains_key(name));
+        }
         let nodes =
             self.nodes.into_values().map(|node| (ObjectKey::Node(node.id), node.meta.version, Op::PutNode(node.into())));
         let cluster = self.cluster.map(|cluster| (ObjectKey::Cluster, cluster.meta.version, Op::PutCluster(cluster.into())));
