@@ -128,7 +128,12 @@ fn entry(tree: &mut Value, key: Value) -> Option<&mut Value> {
 
 /// Returns the object written by the operation at index `op` of a transaction.
 fn object_of(transaction: &mut Value, op: usize) -> Option<&mut Value> {
-    match entry(entry(transaction, Value::from("ops"))?, Value::from(op))? {
+    written_by(entry(entry(transaction, Value::from("ops"))?, Value::from(op))?)
+}
+
+/// Returns the object that an operation writes.
+fn written_by(op: &mut Value) -> Option<&mut Value> {
+    match op {
         Value::Map(named) => named.first_mut().map(|(_, object)| object),
         _ => None,
     }
@@ -313,8 +318,8 @@ impl Store {
         let mut carried = BTreeMap::new();
         for op in &transaction.ops {
             let Some((key, fields)) = op.puts().and_then(|key| self.unknown.get_key_value(&key)) else { continue };
-            let new = tree(&encode(op)?)?;
-            let object = new.as_map().and_then(|named| named.first()).map_or(&Value::Nil, |(_, object)| object);
+            let mut new = tree(&encode(op)?)?;
+            let object = written_by(&mut new).map_or(&Value::Nil, |object| object);
             carried.insert(*key, fields.after_change(&self.tree_of(*key)?, object));
         }
         encode(&Transaction { unknown: carried.into_iter().collect(), ..transaction.clone() })
