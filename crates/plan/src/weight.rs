@@ -4,11 +4,12 @@
 use skep_state::Op;
 use skep_types::backup::BackupSchedule;
 use skep_types::moving::VolumeMove;
-use skep_types::object::{Node, Service, Task};
+use skep_types::object::{Cluster, Node, Service, Task};
 use skep_types::restore::{Restore, RestoreSource};
 use skep_types::spec::{GenericResource, HostSettings, Labels, PortConfig, ServiceSpec, TaskSpec};
 use skep_types::stamp::VolumeClaim;
 use skep_types::standby::Standby;
+use skep_types::volume_record::RecordedBackups;
 
 /// The version of an object that the transaction depends on.
 pub(crate) const READ: usize = 80;
@@ -30,7 +31,7 @@ pub(crate) fn of(op: &Op) -> usize {
                 + texts(n.description.devices.iter().flat_map(|all| &all.0))
                 + 4096
         }
-        Op::PutCluster(c) => 16 * OBJECT + c.lost_volumes.iter().map(|record| claim(&record.claim)).sum::<usize>(),
+        Op::PutCluster(c) => 16 * OBJECT + lost(c),
         _ => OBJECT,
     }
 }
@@ -75,8 +76,17 @@ fn reported(n: &Node) -> usize {
 
 fn volumes(n: &Node) -> usize {
     let reported = n.description.volumes.iter().flat_map(|volumes| volumes.by_name.keys().chain(&volumes.of_socket));
-    let backups = n.backups.iter().map(|(name, backup)| 2 * PART + name.len() + backup.to.len());
-    n.volumes.values().map(|record| claim(&record.claim)).chain(backups).chain(reported.map(|name| 2 * PART + name.len())).sum()
+    let records = n.volumes.values().map(|record| claim(&record.claim));
+    recorded(&n.backups) + records.chain(reported.map(|name| 2 * PART + name.len())).sum::<usize>()
+}
+
+fn lost(c: &Cluster) -> usize {
+    let holders = c.lost_holders.values().map(|holder| PART + holder.name.len() + recorded(&holder.backups));
+    c.lost_volumes.iter().map(|record| claim(&record.claim)).chain(holders).sum()
+}
+
+fn recorded(all: &RecordedBackups) -> usize {
+    all.iter().map(|(name, backup)| 2 * PART + name.len() + backup.to.len()).sum()
 }
 
 fn task(t: &Task) -> usize {
