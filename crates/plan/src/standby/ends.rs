@@ -1,5 +1,6 @@
 //! Tells a node that its standbys have ended, and whether their frozen containers may continue.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use skep_state::Store;
@@ -12,7 +13,7 @@ use crate::volume::is_displaced;
 /// Adds the end of the standbys that a node reports and the tables lack. Only a leader with the newest tables may send this.
 pub fn add_ends(store: &Store, node: NodeId, reports: &[StandbyReport], orders: &mut StandbyOrders) {
     let known: BTreeSet<_> = store.with_standbys().flat_map(|service| &service.standbys).map(|standby| standby.id).collect();
-    let wanted = wanted_volumes(store, node);
+    let wanted = LazyCell::new(|| wanted_volumes(store, node));
     let is_in_use = |name: &String| wanted.contains(name) || store.volume(name).is_some_and(|record| record.holder == node);
     for report in reports.iter().filter(|report| !known.contains(&report.id)) {
         // The failover is forgotten with its service, and there is none if a user has chosen other files.
