@@ -105,8 +105,7 @@ fn too_large(window: u64) -> io::Error {
 }
 
 impl<R: BufRead> ZstdReader<R> {
-    /// Reads the first bytes of a frame, up to those that determine its window. The library does not limit the window of the first
-    /// frame.
+    /// Reads the first bytes of a frame, up to those that determine its window, which the library does not tell.
     fn frame_head(&mut self) -> io::Result<Vec<u8>> {
         let mut head = vec![0; 5];
         self.source.read_exact(&mut head)?;
@@ -261,6 +260,21 @@ mod tests {
         let bomb = zstd_bomb(23, 1);
         let mut small = decompress_within(&bomb[..], 1 << 20).expect("readable");
         assert!(small.read(&mut [0]).is_err());
+    }
+
+    #[test]
+    fn zstd_block_cannot_exceed_its_size() {
+        let block = |kind: u32, is_last: bool, content: &[u8]| {
+            let head = u32::try_from(content.len()).unwrap() << 3 | kind << 1 | u32::from(is_last);
+            [&head.to_le_bytes()[..3], content].concat()
+        };
+        let read = |matches: u8| {
+            // No literals, and equal matches of 65,539 bytes. Each takes two bytes.
+            let copies = [&[0, matches, 0x54, 0, 0, 52][..], &vec![0; 2 * usize::from(matches)], &[1]].concat();
+            let bytes = [vec![0x28, 0xb5, 0x2f, 0xfd, 0, 13 << 3], block(0, false, &[7; 8]), block(2, true, &copies)].concat();
+            io::copy(&mut decompress(&bytes[..]).expect("readable"), &mut io::sink()).ok()
+        };
+        assert_eq!([1, 2, 127].map(read), [Some(8 + 65_539), None, None]);
     }
 
     #[test]
