@@ -1,4 +1,4 @@
-//! The administrator and another owner, with one store.
+//! The administrator and another owner, with one store. Unpacking layers needs root.
 
 use std::sync::Arc;
 
@@ -34,6 +34,9 @@ fn remove(store: &ImageStore, name: &str) -> bool {
 
 #[test]
 fn names_of_an_owner_mean_nothing_to_the_administrator() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let (_dir, admin, other) = open();
     let base = load(&admin, "base:1", "trusted");
     assert_eq!(id(&other, "base:1").as_ref(), Some(&base));
@@ -51,6 +54,9 @@ fn names_of_an_owner_mean_nothing_to_the_administrator() {
 
 #[test]
 fn push_of_an_owner_does_not_hand_a_name_to_the_registry() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let (_dir, admin, other) = open();
     let base = load(&admin, "acme/base:1", "trusted");
     let publish = |index: &mut Index| {
@@ -64,6 +70,9 @@ fn push_of_an_owner_does_not_hand_a_name_to_the_registry() {
 
 #[test]
 fn owner_changes_nothing_for_the_administrator_in_any_order() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let (_dir, admin, other) = open();
     let mut expected: BTreeMap<&str, String> = BTreeMap::new();
     let mut dice = 1_u64;
@@ -115,6 +124,9 @@ async fn downloads_of_an_owner_stay_off_loopback_addresses() {
 
 #[test]
 fn builds_of_stacks_are_no_base_images() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let (_dir, admin, socket) = open();
     let key = admin.for_owner(ImageOwner { name: "key".into(), sees_only_loaded: true, ..owner() });
     let [base, built, deployed] = ["base", "built", "deployed"].map(|name| load(&admin, name, name));
