@@ -34,6 +34,8 @@ pub(crate) struct Site {
     pub(crate) protocol: BackendProtocol,
     /// Requests without encryption are redirected as soon as there is a certificate.
     pub(crate) redirects: bool,
+    /// Host name of the route, which may be a wildcard.
+    host: String,
     /// Start of the path.
     pub(crate) path: String,
     pub(crate) rules: Rules,
@@ -150,6 +152,16 @@ impl Serving {
 
     pub(crate) fn current(&self) -> Arc<Configuration> {
         self.current.load_full()
+    }
+
+    /// Returns the current version of a site. `None` if it has no task, or if its route now leads to another service or protocol: a
+    /// request was permitted and written for the former one.
+    pub(crate) fn latest(&self, site: &Site) -> Option<Arc<Site>> {
+        let current = self.current.load();
+        let latest = current.routes.find(&site.host, &site.path)?;
+        let is_same_service = Arc::ptr_eq(&latest.responses, &site.responses);
+        let is_same_route = (&latest.host, &latest.path, latest.protocol) == (&site.host, &site.path, site.protocol);
+        (is_same_service && is_same_route && latest.has_tasks()).then(|| Arc::clone(latest))
     }
 
     /// Returns a receiver that is notified after each change of the configuration.

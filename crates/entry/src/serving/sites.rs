@@ -94,6 +94,7 @@ impl Sites {
         let site = Site {
             protocol: route.protocol,
             redirects: route.redirects,
+            host: route.host.clone(),
             // Requests are compared in this form.
             path: crate::path::normalize(&route.path).into_owned(),
             rules: route.rules.clone(),

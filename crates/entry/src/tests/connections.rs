@@ -1,8 +1,9 @@
 //! HTTP/1.1 connections to a task, which each test serves byte by byte.
 
+use skep_types::entry::{BackendProtocol, Route};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::harness::{eventually, read_head};
+use super::harness::{eventually, read_head, route};
 use super::*;
 
 pub(super) const GET: &str = "GET / HTTP/1.1\r\nHost: a.test\r\n\r\n";
@@ -13,14 +14,14 @@ pub(super) const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
 pub(super) struct Between {
     pub(super) client: TcpStream,
     pub(super) listener: TcpListener,
-    _entry: Entry,
+    entry: Entry,
 }
 
 impl Between {
     pub(super) async fn start() -> Self {
         let ((task, listener), mut entry) = (TestTask::manual().await, Entry::start().await);
         entry.route("a.test", "/", &[&task]);
-        Self { client: TcpStream::connect(entry.plain).await.unwrap(), listener, _entry: entry }
+        Self { client: TcpStream::connect(entry.plain).await.unwrap(), listener, entry }
     }
 
     /// Sends a request that must arrive on a new connection. Returns the task's side, after the headers.
@@ -102,6 +103,23 @@ async fn idle_connection_is_closed_when_the_task_closes_it() {
     assert_eq!(rest(&mut task).await, "");
     let mut task = between.on_new_connection(&format!("{POST}body")).await;
     read_until(&mut task, "body").await;
+}
+
+#[tokio::test]
+async fn repeated_request_reaches_a_newer_task_of_its_service_only() {
+    for (service, status) in [("web", "200"), ("other", "502")] {
+        let mut between = Between::start().await;
+        let mut old = between.on_new_connection(GET).await;
+        write(&mut old, OK).await;
+        read_until(&mut between.client, "\r\n\r\nok").await;
+        between.on(&mut old, GET).await;
+
+        let new = TestTask::start("new", Behaviour::Echo).await;
+        between.entry.put(Route { service: service.to_owned(), ..route("a.test", "/", &[&new], BackendProtocol::Http) });
+        drop((between.listener, old));
+        let line = read_until(&mut between.client, "\r\n").await;
+        assert!(line.starts_with(&format!("HTTP/1.1 {status}")), "{service}: {line}");
+    }
 }
 
 #[tokio::test]

@@ -259,7 +259,11 @@ impl Entry {
     }
 
     pub(super) fn route(&mut self, host: &str, path: &str, tasks: &[&TestTask]) {
-        self.view.routes.put(route(host, path, tasks, BackendProtocol::Http));
+        self.put(route(host, path, tasks, BackendProtocol::Http));
+    }
+
+    pub(super) fn put(&mut self, route: Route) {
+        self.view.routes.put(route);
         self.apply();
     }
 
