@@ -68,7 +68,7 @@ pub(crate) async fn forward(
     let mut tried = Vec::new();
     loop {
         // All tasks may have been replaced during the sign-in or the previous attempt.
-        let latest = serving.latest(site);
+        let latest = serving.latest(site).filter(|latest| latest.has_tasks());
         let site = latest.as_deref().unwrap_or(site);
         let same = site.same(&wanted);
         let Some(task) = same.or_else(|| site.choose(|| serving.random(), &tried)) else { return no_task() };

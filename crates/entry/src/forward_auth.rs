@@ -122,7 +122,7 @@ async fn ask(
     let missing = || failure(StatusCode::SERVICE_UNAVAILABLE, "was not found. The operator gets the reason from skep entry ls");
     let route = auth.route.as_ref().ok_or_else(missing)?;
     let site = current.routes.find(&route.host, &route.path).ok_or_else(missing)?;
-    let started = wake::started(serving, site, &route.host, &route.path).await;
+    let started = wake::started(serving, site).await;
     let site = started.as_ref().unwrap_or(site);
     if !site.has_tasks() {
         return Err(failure(StatusCode::SERVICE_UNAVAILABLE, "has no running task at the moment"));

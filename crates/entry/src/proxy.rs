@@ -117,9 +117,9 @@ async fn route(
             return *refusal;
         }
     };
-    let (origin, path) = (Origin { user: user.as_deref(), ..origin }, request.uri().path());
+    let origin = Origin { user: user.as_deref(), ..origin };
     // Only permitted requests start a service.
-    let started = if site.has_tasks() { None } else { Box::pin(wake::started(serving, site, &host, path)).await };
+    let started = if site.has_tasks() { None } else { Box::pin(wake::started(serving, site)).await };
     let answer = forward(serving, started.as_ref().unwrap_or(site), downstream, origin, request).await;
     site.count(answer.status());
     answer

@@ -55,6 +55,11 @@ impl<T> RouteTable<T> {
         at(host).or_else(|| at(&wildcard(host)?))
     }
 
+    /// Returns the services of the routes that were added with exactly this host name.
+    pub(crate) fn services_of(&self, host: &str) -> impl Iterator<Item = &T> {
+        self.hosts.get(host).into_iter().flatten().map(|(.., service)| service)
+    }
+
     /// Returns all services.
     pub(crate) fn services(&self) -> impl Iterator<Item = &T> {
         self.hosts.values().flatten().map(|(.., service)| service)

@@ -154,14 +154,12 @@ impl Serving {
         self.current.load_full()
     }
 
-    /// Returns the current version of a site. `None` if it has no task, or if its route now leads to another service or protocol: a
-    /// request was permitted and written for the former one.
+    /// Returns the current version of a site. `None` if its route is gone, or now leads to another service or protocol: a request
+    /// was permitted and written for the former one.
     pub(crate) fn latest(&self, site: &Site) -> Option<Arc<Site>> {
-        let current = self.current.load();
-        let latest = current.routes.find(&site.host, &site.path)?;
-        let is_same_service = Arc::ptr_eq(&latest.responses, &site.responses);
-        let is_same_route = (&latest.host, &latest.path, latest.protocol) == (&site.host, &site.path, site.protocol);
-        (is_same_service && is_same_route && latest.has_tasks()).then(|| Arc::clone(latest))
+        let is_same_service = |other: &Site| Arc::ptr_eq(&other.responses, &site.responses);
+        let is_same_route = |other: &Site| (&other.path, other.protocol) == (&site.path, site.protocol);
+        self.current.load().routes.services_of(&site.host).find(|other| is_same_service(other) && is_same_route(other)).cloned()
     }
 
     /// Returns a receiver that is notified after each change of the configuration.

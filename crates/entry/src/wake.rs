@@ -69,18 +69,17 @@ pub(crate) async fn next_report(wanted: &mut watch::Receiver<BTreeMap<ServiceId,
 
 /// Starts the service of a route if it has no task, and waits until it has one. Returns the route with the task. `None` if the service
 /// does not start, or if there was no reason to wait.
-pub(crate) async fn started(serving: &Serving, site: &Site, host: &str, path: &str) -> Option<Arc<Site>> {
+pub(crate) async fn started(serving: &Serving, site: &Site) -> Option<Arc<Site>> {
     let service = site.rules.wakes.filter(|_| !site.has_tasks())?;
     let mut changes = serving.changes();
     let _waiting = serving.wanted.begin(service);
     let limit = site.rules.timeout.map_or(LIMIT, Duration::from_millis);
     let started = async {
         loop {
-            let current = serving.current();
             // Without this route, or if a user has stopped the service, there is nothing to wait for.
-            let site = current.routes.find(host, path).filter(|site| site.has_tasks() || site.rules.wakes.is_some())?;
+            let site = serving.latest(site).filter(|site| site.has_tasks() || site.rules.wakes.is_some())?;
             if site.has_tasks() {
-                return Some(Arc::clone(site));
+                return Some(site);
             }
             changes.changed().await.ok()?;
         }

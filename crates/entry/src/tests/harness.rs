@@ -216,7 +216,7 @@ pub(super) struct Entry {
     pub(super) server: Arc<Server>,
     pub(super) plain: SocketAddr,
     encrypted: SocketAddr,
-    view: EntryView,
+    pub(super) view: EntryView,
     files: BTreeMap<FileId, FileBytes>,
     roots: RootCertStore,
 }
@@ -269,8 +269,7 @@ impl Entry {
 
     /// Adds a route with rules for its requests.
     pub(super) fn route_with(&mut self, host: &str, path: &str, tasks: &[&TestTask], rules: Rules) {
-        self.view.routes.put(Route { rules, ..route(host, path, tasks, BackendProtocol::Http) });
-        self.apply();
+        self.put(Route { rules, ..route(host, path, tasks, BackendProtocol::Http) });
     }
 
     /// Replaces all routes by one for `/`.
@@ -290,8 +289,7 @@ impl Entry {
     }
 
     pub(super) fn route_h2c(&mut self, host: &str, task: &TestTask) {
-        self.view.routes.put(route(host, "/", &[task], BackendProtocol::H2c));
-        self.apply();
+        self.put(route(host, "/", &[task], BackendProtocol::H2c));
     }
 
     /// Opens a connection with TLS. Fails if the entry has no valid certificate for the name.

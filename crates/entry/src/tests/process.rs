@@ -170,7 +170,7 @@ async fn daemon_learns_which_services_are_needed() {
     entry.apply(Some(sleeping)).await;
     let (server, _) = processes.last();
     let current = server.serving.current();
-    let request = crate::wake::started(&server.serving, current.routes.find("a.test", "/").unwrap(), "a.test", "/");
+    let request = crate::wake::started(&server.serving, current.routes.find("a.test", "/").unwrap());
     let learn = async {
         assert_eq!(entry.requested_services().await, [ServiceId(7)]);
         assert_eq!(entry.requested_services().await, [ServiceId(7)], "the first report may be lost");
