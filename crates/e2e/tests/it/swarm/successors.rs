@@ -17,8 +17,9 @@ use crate::swarm::needs;
 const PUBLISHED: u16 = 9000;
 /// Datagrams that may be lost on the way to a new container, as after any change of a network.
 const MAX_LOST: usize = 10;
-/// Lists the objects of a host's network that a container can cause.
-const OBJECTS: &str = "ip -o link | cut -d: -f2; ip -4 route; bridge fdb | grep -v self; nft -s list ruleset; ss -Hltun | sort";
+/// Lists the objects of a host's network that a container can cause. The kernel marks the route of an empty bridge as `linkdown` up to a
+/// second late.
+const OBJECTS: &str = "ip -o link | cut -d: -f2; ip -4 route | sed s/.linkdown//; bridge fdb | grep -v self; nft -s list ruleset; ss -Hltun | sort";
 
 /// The end of a container's time on a network.
 #[derive(Debug, Clone, Copy, PartialEq)]
