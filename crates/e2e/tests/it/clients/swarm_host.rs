@@ -44,6 +44,17 @@ impl Socket<'_> {
         Process::start(&mut self.command(line))
     }
 
+    /// Makes the request of `docker wait`, and returns when the container's node has accepted it. Docker's client does not show
+    /// that moment, but the headers of the response do.
+    fn begin_wait(self, container: &str) -> Process {
+        let mut curl = Command::new("curl");
+        curl.args(["-sS", "--no-buffer", "--dump-header", "-", "--noproxy", "*", "-X", "POST", "--unix-socket"]);
+        curl.arg(self.bed.swarm_socket(self.manager)).arg(format!("http://localhost/containers/{container}/wait"));
+        let mut waiter = Process::start(&mut curl);
+        waiter.await_text("200 OK");
+        waiter
+    }
+
     /// Waits until a command succeeds with this output.
     fn await_output(self, line: &str, expected: &str) {
         wait(&format!("{expected:?} from {line}"), || {

@@ -75,7 +75,7 @@ fn containers_outlive_a_short_loss_of_their_node() {
         socket.ok(&format!("run -d --name {name} --restart unless-stopped -v /var/run/docker.sock:/sock busybox sleep 1000"));
     }
     socket.ok("stop -t 0 stopped");
-    let mut waiter = socket.spawn("wait job");
+    let mut waiter = socket.begin_wait("job");
     let process = socket.ok("inspect -f {{.State.Pid}} job");
 
     bed.cut("worker1");
@@ -84,7 +84,7 @@ fn containers_outlive_a_short_loss_of_their_node() {
     bed.heal("worker1");
     assert_eq!((inspect.await_end(), inspect.text().trim_end()), (0, process.as_str()));
     socket.ok("exec -d job touch /done");
-    waiter.await_text("5\n");
+    waiter.await_text(r#"{"StatusCode":5}"#);
 
     lose_power(&bed, "worker1");
     bed.await_node("manager", &worker, "Down Active");
