@@ -84,7 +84,7 @@ fn installation() {
 #[test]
 fn cluster() {
     needs!();
-    let mut bed = Testbed::new("docs/cluster.md", 4);
+    let mut bed = Testbed::new("docs/cluster.md", 4).without_disks(&["node1", "node2", "node3"]);
     if ssh::start(&mut bed, "node1", &["node2", "node3"]).is_none() {
         return skep_testkit::skip("needs openssh-server");
     }

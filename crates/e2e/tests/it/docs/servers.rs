@@ -124,6 +124,19 @@ impl Testbed {
         Self { page, dir, holder, first, shells: BTreeMap::new(), token: String::new() }
     }
 
+    /// Keeps `/var/lib` of these hosts in memory, for a page that needs the same leader throughout. All tests share one disk, and a
+    /// leader hands over if that stalls for a second. Call it before the first command.
+    pub(crate) fn without_disks(self, hosts: &[&str]) -> Self {
+        assert!(self.shells.is_empty(), "{}: a host already uses its disk", self.page);
+        for host in hosts {
+            let mut mount = Command::new("nsenter");
+            mount.args(["--target", &self.first.to_string(), "--mount", "--pid"]);
+            mount.args(["mount", "-t", "tmpfs", "-o", "X-mount.mkdir,mode=755,size=4g", "tmpfs"]);
+            let _ = skep_e2e::Run::of(mount.arg(self.dir.join(host).join("lib"))).ok();
+        }
+        self
+    }
+
     fn shell(&mut self, host: &str) -> &mut Shell {
         let (dir, first) = (self.dir.clone(), self.first);
         self.shells.entry(host.to_owned()).or_insert_with(|| {
@@ -200,9 +213,10 @@ impl Testbed {
             }
             println!("{:6.1} s  {at}\n{}", begin.elapsed().as_secs_f64(), output.trim_end());
             let log = || self.log(host);
-            assert_eq!(code, 0, "{at}\nfailed on {host} with exit code {code}:\n{output}\n{}", log());
+            // The command comes last, because CI often keeps only the end of the output.
+            assert_eq!(code, 0, "{}\n{at}\nfailed on {host} with exit code {code}:\n{output}", log());
             let missing = missing(&step.output, &output);
-            assert_eq!(missing, None, "{at}\nthe output lacks a line that the page shows:\n{output}\n{}", log());
+            assert_eq!(missing, None, "{}\n{at}\nthe output lacks a line that the page shows:\n{output}", log());
         }
     }
 
