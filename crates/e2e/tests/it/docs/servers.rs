@@ -70,6 +70,13 @@ fn write_program(path: &Path, text: &str) {
     std::fs::set_permissions(path, PermissionsExt::from_mode(0o755)).expect("a program");
 }
 
+/// Returns a command that enters the mount and process namespaces of a process. Further options and the program follow.
+fn nsenter(pid: u32) -> Command {
+    let mut command = Command::new("nsenter");
+    command.args(["--target", &pid.to_string(), "--mount", "--pid"]);
+    command
+}
+
 /// Starts a program and sends the lines of its output.
 fn start(command: &mut Command) -> (Child, ChildStdin, Receiver<String>) {
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap_or_else(|e| panic!("{command:?}: {e}"));
@@ -125,12 +132,11 @@ impl Testbed {
     }
 
     /// Keeps `/var/lib` of these hosts in memory, for a page that needs the same leader throughout. All tests share one disk, and a
-    /// leader hands over if that stalls for a second. Call it before the first command.
+    /// leader hands over if its disk stalls for a second. Call this before the first command.
     pub(crate) fn without_disks(self, hosts: &[&str]) -> Self {
         assert!(self.shells.is_empty(), "{}: a host already uses its disk", self.page);
         for host in hosts {
-            let mut mount = Command::new("nsenter");
-            mount.args(["--target", &self.first.to_string(), "--mount", "--pid"]);
+            let mut mount = nsenter(self.first);
             mount.args(["mount", "-t", "tmpfs", "-o", "X-mount.mkdir,mode=755,size=4g", "tmpfs"]);
             let _ = skep_e2e::Run::of(mount.arg(self.dir.join(host).join("lib"))).ok();
         }
@@ -140,8 +146,8 @@ impl Testbed {
     fn shell(&mut self, host: &str) -> &mut Shell {
         let (dir, first) = (self.dir.clone(), self.first);
         self.shells.entry(host.to_owned()).or_insert_with(|| {
-            let mut enter = Command::new("nsenter");
-            enter.args(["--target", &first.to_string(), "--mount", "--uts", "--pid", "--cgroup"]);
+            let mut enter = nsenter(first);
+            enter.args(["--uts", "--cgroup"]);
             enter.arg("bash").arg(dir.join("host.sh")).arg(host).env_clear();
             enter.env(
                 "PATH",
@@ -183,8 +189,8 @@ impl Testbed {
     /// Simulates a loss of power of a host with a public address. Its next command finds only its files, and no running daemon.
     pub(crate) fn power_off(&mut self, host: &str) {
         let (_, namespace) = self.run(host, "stat --dereference --format %i /proc/self/ns/uts");
-        let mut enter = Command::new("nsenter");
-        enter.args(["--target", &self.first.to_string(), "--mount", "--net", "--pid", "bash", "-c", POWER_OFF, "power-off"]);
+        let mut enter = nsenter(self.first);
+        enter.args(["--net", "bash", "-c", POWER_OFF, "power-off"]);
         let _ = skep_e2e::Run::of(enter.args([host, namespace.trim()])).ok();
         self.shells.remove(host).expect("it has just run a command").process.wait().expect("the end of its shell");
     }
