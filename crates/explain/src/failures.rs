@@ -46,6 +46,8 @@ pub fn failures(
 ) -> Vec<NodeLoss> {
     let names = Names::new(services.iter().map(|s| (text(s, "/ID").to_owned(), text(s, "/Spec/Name").to_owned())), nodes);
     let by_id: ById<'_> = services.iter().map(|service| (text(service, "/ID"), service)).collect();
+    let is_preview = |service: &&Value| service["Spec"]["Labels"][skep_options::EXPIRES].is_string();
+    let previews: BTreeSet<&str> = services.iter().filter(is_preview).map(|service| text(service, "/Spec/Name")).collect();
     let loss = |node: &Value| {
         let id = text(node, "/ID");
         let forecast = forecasts.get(id)?;
@@ -66,6 +68,8 @@ pub fn failures(
         problems.extend(lost_images(forecast, hostname, sole, &names));
         problems.extend(waiting(forecast, (id, hostname), &by_id, &names));
         problems.extend(lost_backups(id, hostname, services));
+        // `skep protect` leaves out previews, so they would be permanent problems that hide the real ones.
+        problems.retain(|problem| !previews.contains(problem.service.as_str()));
         let failovers = if ends_quorum {
             Vec::new()
         } else {
@@ -363,6 +367,21 @@ mod tests {
                 "db starts elsewhere without its data: volume pg is only on a → ",
                 "api (1 of 3 tasks) waits: b: needs 3 GiB of memory → ",
                 "one waits: there is no other node → ",
+            ]
+        );
+    }
+
+    #[test]
+    fn preview_is_no_loss() {
+        let nodes = [node("a", "worker", ""), node("b", "worker", "")];
+        let service = |name: &str, labels: Value| json!({"ID": name, "Spec": {"Name": name, "Labels": labels}});
+        let services = [service("db", json!({})), service("pr", json!({"skep.expires": "2030-01-01T00:00:00Z"}))];
+        let rows = ["db", "pr"].map(|name| json!({"Service": name, "From": "a", "Volumes": ["pg"], "Reason": "a: down"}));
+        assert_eq!(
+            texts(&nodes, &services, &json!({"Moves": rows, "Waits": rows})),
+            [
+                "db starts elsewhere without its data: volume pg is only on a → ",
+                "db (1 tasks) waits: there is no other node → "
             ]
         );
     }

@@ -1942,6 +1942,10 @@ var MISSING_STANDBY = {
 	kind: "waiting",
 	text: "is missing"
 };
+var PREVIEW = {
+	kind: "off",
+	text: "a preview has no backups"
+};
 function backupState(backup, now) {
 	if (!backup) return {
 		kind: "waiting",
@@ -2040,6 +2044,7 @@ function volumesOf(records, services, nodes, now) {
 				keep: label(owner, "skep.backup.keep")
 			},
 			isDump: !!dump,
+			isPreview: !owner && users.length > 0 && users.every((s) => label(s, "skep.expires")),
 			standby: users.flatMap((s) => s.Standbys ?? []).find((s) => s.Volumes.includes(record.Name)),
 			move: users.map((s) => s.VolumeMove).find((m) => m?.Volumes.includes(record.Name) && !hasEnded(m))
 		};
@@ -2048,11 +2053,11 @@ function volumesOf(records, services, nodes, now) {
 		return {
 			...record,
 			...parts,
-			...condition(record, parts.backup, copy, nodes, now)
+			...condition(record, parts, copy, nodes, now)
 		};
 	});
 }
-function condition(record, backup, copy, nodes, now) {
+function condition(record, { backup, isPreview }, copy, nodes, now) {
 	if (record.Services.length === 0) return {
 		kind: "off",
 		text: "no service uses it"
@@ -2066,6 +2071,7 @@ function condition(record, backup, copy, nodes, now) {
 		kind: "failed",
 		text: `its files are missing on ${holder?.Name}`
 	};
+	if (isPreview) return PREVIEW;
 	const saved = backupState(backup, now);
 	const states = [{
 		kind: saved.kind,
@@ -2542,14 +2548,14 @@ function Reachable() {
 function Safe() {
 	const { value, error } = useVolumes();
 	const protection = useProtection();
-	const used = (value ?? []).filter((v) => v.Services.length > 0);
+	const used = (value ?? []).filter((v) => v.Services.length > 0 && !v.isPreview);
 	const found = risks(used, store.Services.values());
 	const volumes = found.filter((risk) => risk.volume).length;
 	const paths = found.length - volumes;
 	const failure = protection.value?.Error;
 	const all = count(used.length, "volume");
 	const parts = [volumes > 0 && `${volumes} of ${all}`, paths > 0 && count(paths, "bind mount")].filter(Boolean);
-	let text = used.length > 0 ? `Yes: ${all} with a current backup` : "No volume of the swarm is in use";
+	let text = used.length > 0 ? `Yes: ${all} with a current backup` : value?.some((v) => v.isPreview) ? "Only previews have volumes" : "No volume of the swarm is in use";
 	if (failure) text = "No: the backup of the stacks has failed";
 	if (found.length > 0) text = `No: ${parts.join(" and ")} ${found.length === 1 ? "needs" : "need"} attention`;
 	const answer = {
@@ -2809,16 +2815,18 @@ function Addresses({ application: { hosts, ports } }) {
 	] });
 }
 function Data({ application: { volumes, risks }, now }) {
-	if (risks.length === 0) return volumes.length === 0 ? a("span", {
+	const kept = volumes.filter((v) => !v.isPreview);
+	if (risks.length === 0 && kept.length === 0) return a("span", {
 		class: "faint",
-		children: "no volumes"
-	}) : a($, { children: [a("a", {
+		children: volumes.length > 0 ? PREVIEW.text : "no volumes"
+	});
+	if (risks.length === 0) return a($, { children: [a("a", {
 		class: "running",
 		href: href("volumes"),
 		children: "safe"
 	}), a("p", {
 		class: "faint",
-		children: safety(volumes, now)
+		children: safety(kept, now)
 	})] });
 	return a($, { children: [risks.slice(0, MAX_ITEMS).map((r) => a("p", { children: [
 		r.volume ? a("a", {
@@ -5136,4 +5144,4 @@ listen();
 followLinks();
 var root = document.getElementById("app");
 if (root) J(a(Page, {}), root);
-export { step as $, SEVERITY as $t, useFailures as A, first as At, entryProblems as B, duration as Bt, skep as C, y as Cn, reachProblem as Ct, concerns as D, useThrottled as Dt, __vitePreload as E, useStore as Et, useVolumes as F, Ago as Ft, Traits as G, ApiError as Gt, isError as H, percent as Ht, hostHref as I, useNow as It, useServices as J, lineSocket as Jt, nodeName as K, call as Kt, isOnlyPlain as L, a as Lt, matches as M, toast as Mt, parseFilter as N, Copy as Nt, happening as O, Confirm as Ot, useProtection as P, copyText as Pt, standbyState as Q, store as Qt, useHosts as R, bytes as Rt, quote as S, s as Sn, problems as St, shell as T, nextFrame as Tt, ListedTraits as U, seconds as Ut, hostOf as V, moment as Vt, PreviewNote as W, short as Wt, checkState as X, isAdmin as Xt, backupState as Y, stream as Yt, hasEnded as Z, mayChange as Zt, applyAvailability as _, useKeys as _n, usePolled as _t, restartService as a, slotOf as an, isWatching as at, Preview as b, _ as bn, FirstService as bt, updateImage as c, wanted as cn, nextRun as ct, differences as d, plainError as dn, at as dt, WORDS as en, volumeTitle as et, facts as f, shortError as fn, image as ft, TEXTS as g, setParams as gn, refresh as gt, networkName as h, param as hn, withLabel as ht, removeService as i, kindOf as in, isPaused as it, compare as j, openDialog as jt, useApplications as k, confirmAction as kt, change as l, now as ln, scaleRange as lt, NAMES$1 as m, href as mn, shortImage as mt, Title as n, ended as nn, MAINTENANCE as nt, rollBack as o, taskName as on, label as ot, Changes as p, go as pn, restarted as pt, useService as q, get as qt, canScale as r, isOfEarlierRun as rn, PAUSE as rt, scaleService as s, trouble as sn, labelUsers as st, Facts as t, bad as tn, HostLink as tt, inspect as u, again as un, scaleTargets as ut, removeNode as v, A as vn, Problems as vt, openTerminal as w, $ as wn, serviceProblem as wt, docker as x, d as xn, onlyNode as xt, setAvailability as y, F as yn, Mark as yt, byAddress as z, count as zt };
+export { standbyState as $, store as $t, useFailures as A, confirmAction as At, entryProblems as B, count as Bt, skep as C, s as Cn, problems as Ct, concerns as D, useStore as Dt, __vitePreload as E, nextFrame as Et, useVolumes as F, copyText as Ft, Traits as G, short as Gt, isError as H, moment as Ht, hostHref as I, Ago as It, useServices as J, get as Jt, nodeName as K, ApiError as Kt, isOnlyPlain as L, useNow as Lt, matches as M, openDialog as Mt, parseFilter as N, toast as Nt, happening as O, useThrottled as Ot, useProtection as P, Copy as Pt, hasEnded as Q, mayChange as Qt, useHosts as R, a as Rt, quote as S, d as Sn, onlyNode as St, shell as T, $ as Tn, serviceProblem as Tt, ListedTraits as U, percent as Ut, hostOf as V, duration as Vt, PreviewNote as W, seconds as Wt, backupState as X, stream as Xt, PREVIEW as Y, lineSocket as Yt, checkState as Z, isAdmin as Zt, applyAvailability as _, setParams as _n, refresh as _t, restartService as a, kindOf as an, isPaused as at, Preview as b, F as bn, Mark as bt, updateImage as c, trouble as cn, labelUsers as ct, differences as d, again as dn, scaleTargets as dt, SEVERITY as en, step as et, facts as f, plainError as fn, at as ft, TEXTS as g, param as gn, withLabel as gt, networkName as h, href as hn, shortImage as ht, removeService as i, isOfEarlierRun as in, PAUSE as it, compare as j, first as jt, useApplications as k, Confirm as kt, change as l, wanted as ln, nextRun as lt, NAMES$1 as m, go as mn, restarted as mt, Title as n, bad as nn, HostLink as nt, rollBack as o, slotOf as on, isWatching as ot, Changes as p, shortError as pn, image as pt, useService as q, call as qt, canScale as r, ended as rn, MAINTENANCE as rt, scaleService as s, taskName as sn, label as st, Facts as t, WORDS as tn, volumeTitle as tt, inspect as u, now as un, scaleRange as ut, removeNode as v, useKeys as vn, usePolled as vt, openTerminal as w, y as wn, reachProblem as wt, docker as x, _ as xn, FirstService as xt, setAvailability as y, A as yn, Problems as yt, byAddress as z, bytes as zt };

@@ -77,7 +77,8 @@ fn idle_volumes(nodes: &[NodeView], services: &[Arc<Service>]) -> BTreeMap<Strin
     let is_idle = |node: &Node, name: &String| {
         let is_covered = |user: &&Service| {
             let has_task = user.spec.mode.replicas() > 0 && node.spec.availability != Availability::Drain;
-            let is_dispensable = skep_options::volume_wait(&user.spec.labels) == Some(Duration::ZERO);
+            let is_dispensable = skep_options::volume_wait(&user.spec.labels) == Some(Duration::ZERO)
+                || user.spec.labels.contains_key(skep_options::EXPIRES);
             has_task || is_dispensable || user.standbys.iter().any(|standby| standby.volumes.contains(name))
         };
         !users.get(name).into_iter().flatten().any(is_covered)

@@ -207,6 +207,19 @@ test("a viewer sees host names, backups and runs, and has no action", async () =
   await close();
 });
 
+test("the volume of a preview needs no backup", async () => {
+  const { page, mock, quiet, close } = await open();
+  await sees(page, "No: 3 of 4 volumes need attention");
+  mock.world.volumes.push({ Name: "ci_data", NodeID: id(mock, "worker-1"), Services: ["ci_server"] });
+  await page.getByRole("row", { name: "ci", exact: true }).getByText("a preview has no backups").waitFor();
+  assert.equal(await page.getByText("No: 3 of 4 volumes need attention").count(), 1);
+  await visit(page, `${mock.url}/ui/volumes/ci_data`);
+  await sees(page, "a preview has no backups");
+  assert.equal(await page.getByText("skep protect").count(), 0);
+  quiet();
+  await close();
+});
+
 test("an answer is unknown while its request fails", async () => {
   const { page, close } = await open({ scene: "calm" });
   await sees(page, "Any single host may fail");

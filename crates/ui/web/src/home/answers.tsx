@@ -70,14 +70,14 @@ function Reachable() {
 function Safe() {
   const { value, error } = useVolumes();
   const protection = useProtection();
-  const used = (value ?? []).filter((v) => v.Services.length > 0);
+  const used = (value ?? []).filter((v) => v.Services.length > 0 && !v.isPreview);
   const found = risks(used, store.Services.values());
   const volumes = found.filter((risk) => risk.volume).length;
   const paths = found.length - volumes;
   const failure = protection.value?.Error;
   const all = count(used.length, "volume");
   const parts = [volumes > 0 && `${volumes} of ${all}`, paths > 0 && count(paths, "bind mount")].filter(Boolean);
-  let text = used.length > 0 ? `Yes: ${all} with a current backup` : "No volume of the swarm is in use";
+  let text = used.length > 0 ? `Yes: ${all} with a current backup` : value?.some((v) => v.isPreview) ? "Only previews have volumes" : "No volume of the swarm is in use";
   if (failure) text = "No: the backup of the stacks has failed";
   if (found.length > 0) text = `No: ${parts.join(" and ")} ${found.length === 1 ? "needs" : "need"} attention`;
   const answer: Answer = {

@@ -11,6 +11,7 @@ import { Ago, useNow } from "../parts/ago.tsx";
 import { Mark } from "../parts/mark.tsx";
 import { ProblemLines } from "../parts/problems.tsx";
 import { PreviewNote, useServices } from "../service/traits.tsx";
+import { PREVIEW } from "../volumes/model.ts";
 import { useVolumes } from "../volumes/rows.ts";
 import { applications, outcome, safety, type Application, type ListedStack } from "./model.ts";
 
@@ -105,7 +106,9 @@ function Addresses({ application: { hosts, ports } }: { application: Application
 }
 
 function Data({ application: { volumes, risks }, now }: { application: Application; now: number }) {
-  if (risks.length === 0) return volumes.length === 0 ? <span class="faint">no volumes</span> : <><a class="running" href={href("volumes")}>safe</a><p class="faint">{safety(volumes, now)}</p></>;
+  const kept = volumes.filter((v) => !v.isPreview);
+  if (risks.length === 0 && kept.length === 0) return <span class="faint">{volumes.length > 0 ? PREVIEW.text : "no volumes"}</span>;
+  if (risks.length === 0) return <><a class="running" href={href("volumes")}>safe</a><p class="faint">{safety(kept, now)}</p></>;
   return (
     <>
       {risks.slice(0, MAX_ITEMS).map((r) => <p key={r.volume ?? r.name}>{r.volume ? <a href={href("volumes", r.volume)}>{r.name}</a> : r.name}: <span class={r.kind}>{r.text}</span></p>)}

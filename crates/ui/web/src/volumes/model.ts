@@ -44,12 +44,15 @@ export interface Volume extends VolumeRecord, State {
   schedule: { name: string; to: string; keep: string } | undefined;
   /** True if the backups contain the output of a command instead of the files. */
   isDump: boolean;
+  /** True if only previews use it. Their volumes are deleted with them, so they need no backups. */
+  isPreview: boolean;
   standby: Standby | undefined;
   /** Only until it has ended. */
   move: Move | undefined;
 }
 
 const MISSING_STANDBY: State = { kind: "waiting", text: "is missing" };
+export const PREVIEW: State = { kind: "off", text: "a preview has no backups" };
 
 export function backupState(backup: Backup | undefined, now: number): State {
   if (!backup) return { kind: "waiting", text: "none" };
@@ -107,21 +110,23 @@ export function volumesOf(records: readonly VolumeRecord[], services: readonly F
       nextBackup: owner?.Backup?.NextRun,
       schedule: owner && { name: dump ? `${nameOf(dump)}.dump` : record.Name, to: label(owner, "skep.backup.to"), keep: label(owner, "skep.backup.keep") },
       isDump: !!dump,
+      isPreview: !owner && users.length > 0 && users.every((s) => label(s, "skep.expires")),
       standby: users.flatMap((s) => s.Standbys ?? []).find((s) => s.Volumes.includes(record.Name)),
       move: users.map((s) => s.VolumeMove).find((m) => m?.Volumes.includes(record.Name) && !hasEnded(m)),
     };
     const wantsStandby = users.some((s) => label(s, "skep.volume.copies") === "2" && at(s.Spec, "Mode", "Replicated", "Replicas") !== 0);
     const copy = parts.standby ? standbyState(parts.standby, nodes, now) : wantsStandby ? MISSING_STANDBY : undefined;
-    return { ...record, ...parts, ...condition(record, parts.backup, copy, nodes, now) };
+    return { ...record, ...parts, ...condition(record, parts, copy, nodes, now) };
   });
 }
 
 /** The most serious problem of a volume. A standby is no backup: it also copies mistakes. */
-function condition(record: VolumeRecord, backup: Backup | undefined, copy: State | undefined, nodes: ReadonlyMap<string, Node>, now: number): State {
+function condition(record: VolumeRecord, { backup, isPreview }: Pick<Volume, "backup" | "isPreview">, copy: State | undefined, nodes: ReadonlyMap<string, Node>, now: number): State {
   if (record.Services.length === 0) return { kind: "off", text: "no service uses it" };
   const holder = nodes.get(record.NodeID);
   if (record.NodeID && holder?.State !== "ready") return { kind: "lost", text: holder ? `its node ${holder.Name} is ${holder.State}` : "its node was removed" };
   if (record.Missing) return { kind: "failed", text: `its files are missing on ${holder?.Name}` };
+  if (isPreview) return PREVIEW;
   const saved = backupState(backup, now);
   const states = [{ kind: saved.kind, text: backup ? `backup: ${saved.text}` : "no backup" }, ...(copy ? [{ kind: copy.kind, text: `the standby ${copy.text}` }] : [])];
   return states.find((s) => s.kind === "failed") ?? states.find((s) => s.kind !== "running") ?? { kind: "running", text: "" };

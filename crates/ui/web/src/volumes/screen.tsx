@@ -15,7 +15,7 @@ import { Facts, Title } from "../parts/title.tsx";
 import { nodeName } from "../service/traits.tsx";
 import { backUp, checkBackups } from "./backup.tsx";
 import { Progress } from "./follow.tsx";
-import { backupState, checkState, standbyState, step, volumeTitle, type State, type Volume } from "./model.ts";
+import { backupState, checkState, PREVIEW, standbyState, step, volumeTitle, type State, type Volume } from "./model.ts";
 import { moveVolume } from "./move.tsx";
 import { ProtectionNotice } from "./protect.tsx";
 import { restoreVolume } from "./restore.tsx";
@@ -28,7 +28,7 @@ const canBackUp = (v: Volume) => !!v.schedule && !v.move;
 const stateWord = (v: Volume) => v.text || "backed up";
 
 const Words = ({ state }: { state: State }) => <span class={state.kind === "running" ? undefined : state.kind} title={state.text}>{state.text}</span>;
-const Saved = ({ volume: v }: { volume: Volume }) => (v.Services.length > 0 ? <>{v.isDump && "dump: "}<Words state={backupState(v.backup, now())} /></> : null);
+const Saved = ({ volume: v }: { volume: Volume }) => (v.Services.length > 0 ? <>{v.isDump && "dump: "}<Words state={v.isPreview ? PREVIEW : backupState(v.backup, now())} /></> : null);
 const Standby = ({ volume: v }: { volume: Volume }) => (v.standby ? <Words state={standbyState(v.standby, store.Nodes, now())} /> : <span class="faint">none</span>);
 const Users = ({ volume: v }: { volume: Volume }) => (
   v.Services.length > 0 ? <>{v.Services.map((name, i) => <span key={name}>{i > 0 && ", "}<a href={href("services", name)}>{name}</a></span>)}</> : <span class="faint">no service</span>
@@ -113,7 +113,7 @@ export function VolumeScreen({ name }: { name: string }) {
         {backup?.Warning && <p class="waiting">Warning of the last backup: {backup.Warning}</p>}
         {standby?.Error && <p class="error">Standby: {standby.Error}</p>}
         {volume.isDump && <p class="soft">The backups contain the output of a command instead of the files, so the page cannot restore them.</p>}
-        {!backup && volume.Services.length > 0 && <p class="soft">For scheduled backups, run <code>skep protect --to TARGET</code> if <code>skep up</code> has deployed its service. Give other services the labels <code>skep.backup</code>, <code>skep.backup.to</code> and <code>skep.backup.secret</code>.</p>}
+        {!backup && !volume.isPreview && volume.Services.length > 0 && <p class="soft">For scheduled backups, run <code>skep protect --to TARGET</code> if <code>skep up</code> has deployed its service. Give other services the labels <code>skep.backup</code>, <code>skep.backup.to</code> and <code>skep.backup.secret</code>.</p>}
       </div>
     </>
   );
