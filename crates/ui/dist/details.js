@@ -714,6 +714,33 @@ function Legend() {
 		] }, k))
 	});
 }
+// src/parts/columns.ts
+var GAP = 20;
+var EDGES = 32;
+var CHARACTER$1 = 8.5;
+var MAX_CHARACTERS = 32;
+var LEAST = /([\d.]+)(px|rem)/;
+var isFlexible = (column) => column.width.startsWith("minmax");
+function least(column) {
+	const [, size, unit] = LEAST.exec(column.width) ?? [];
+	return Number(size) * (unit === "rem" ? 16 : 1);
+}
+function fitting(columns, width, characters) {
+	const shown = [...columns];
+	let room = width - EDGES + GAP - shown.reduce((sum, c) => sum + GAP + least(c), 0);
+	for (const column of columns.filter((c) => c.drop).sort((a, b) => (b.drop ?? 0) - (a.drop ?? 0))) {
+		if (room >= 0) break;
+		room += GAP + least(column);
+		shown.splice(shown.indexOf(column), 1);
+	}
+	return shown.map((c) => {
+		const more = c.id === "name" ? Math.min(room, Math.min(characters, MAX_CHARACTERS) * CHARACTER$1 - least(c)) : 0;
+		return more > 0 ? {
+			...c,
+			width: c.width.replace(LEAST, `${least(c) + more}px`)
+		} : c;
+	});
+}
 // src/parts/virtual.tsx
 var MARGIN$1 = 6;
 function useWindow(element, count, rowHeight, above = 0) {
@@ -758,7 +785,7 @@ function List(props) {
 	const narrow = useNarrow();
 	const order = param("sort") || props.sort;
 	const urgent = param("sort") ? void 0 : props.urgent;
-	const ids = useThrottled(() => sorted(props, query, order, urgent), props.version, [
+	const { ids, characters } = useThrottled(() => sorted(props, query, order, urgent), props.version, [
 		query,
 		order,
 		urgent === void 0,
@@ -769,7 +796,7 @@ function List(props) {
 	const width = useWidth(box);
 	const height = narrow ? ROW_SMALL : ROW$1;
 	const [from, to] = useWindow(box, ids.length, height, narrow ? 0 : ROW$1);
-	const shown = fitting(columns, width);
+	const shown = fitting(columns, width, characters);
 	const active = useSelection(props, ids, box, height);
 	d(() => {
 		box.current?.style.setProperty("--columns", shown.map((c) => c.width).join(" "));
@@ -835,7 +862,7 @@ function List(props) {
 										children: [link(id, row), props.small(row)]
 									}) : shown.map((c, n) => a("div", {
 										role: "cell",
-										class: c.right ? "right" : void 0,
+										class: c.right ? "right" : isFlexible(c) ? "wraps" : void 0,
 										children: [n === 0 && link(id, row), c.cell(row)]
 									}, c.id)))
 								}, id);
@@ -877,24 +904,11 @@ function List(props) {
 			name: name?.sort?.(row) ?? id
 		});
 		found.sort((a, b) => a.calm - b.calm || compare(a.value, b.value) * sign || compare(a.name, b.name));
-		return found.map((f) => f.id);
+		return {
+			ids: found.map((f) => f.id),
+			characters: found.reduce((most, f) => Math.max(most, String(f.name).length), 0)
+		};
 	}
-}
-var GAP = 20;
-var EDGES = 32;
-function fitting(columns, width) {
-	const least = (c) => {
-		const [, size, unit] = /([\d.]+)(px|rem)/.exec(c.width) ?? [];
-		return GAP + Number(size) * (unit === "rem" ? 16 : 1);
-	};
-	const shown = [...columns];
-	let room = width - EDGES + GAP - shown.reduce((sum, c) => sum + least(c), 0);
-	for (const column of columns.filter((c) => c.drop).sort((a, b) => (b.drop ?? 0) - (a.drop ?? 0))) {
-		if (room >= 0) break;
-		room += least(column);
-		shown.splice(shown.indexOf(column), 1);
-	}
-	return shown;
 }
 function Toolbar(props) {
 	const input = _(null);

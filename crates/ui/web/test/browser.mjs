@@ -98,6 +98,13 @@ export async function nameless(page) {
   return nodes.filter((n) => !n.ignored && CONTROLS.has(n.role?.value) && !n.name?.value?.trim()).map((n) => `${n.role.value} ${JSON.stringify(n.properties ?? [])}`);
 }
 
+/** The texts of a list that do not fit in their cells. */
+export function cutOff(page) {
+  // Lines are closer together than the height of their font.
+  const cut = (cells) => cells.filter((c) => c.scrollWidth > c.clientWidth || c.scrollHeight > c.clientHeight + 4).map((c) => c.textContent);
+  return page.locator(".row > [role=cell]").evaluateAll(cut);
+}
+
 /** Waits until the page shows a text. */
 export function sees(page, text) {
   return page.getByText(text).filter({ visible: true }).first().waitFor({ timeout: LIMIT });

@@ -1,7 +1,7 @@
 // Every screen and every empty or error state, in a real browser against the mock. With SKEP_SHOTS=DIRECTORY, screenshots are kept for review.
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { nameless, open, quit, sees, shot, visit } from "./browser.mjs";
+import { cutOff, nameless, open, quit, sees, shot, visit } from "./browser.mjs";
 
 after(quit);
 
@@ -65,6 +65,20 @@ test("lists and the navigation fit narrow windows", async () => {
       }));
     }
   }
+  quiet();
+  await close();
+});
+
+test("lists show long names and reasons in full", async () => {
+  const { page, mock, quiet, close } = await open({ context: { viewport: { width: 1360, height: 2000 } } });
+  const service = mock.world.service("monitoring_node-exporter", "exporter:1", 1);
+  mock.world.task(service, 1, undefined, { State: "pending", Since: 1, Err: "waiting for worker-3, which has its volume monitoring_data and is down" });
+  for (const [path, text] of [["volumes", "its node worker-3 is down"], ["nodes", "worker-1"], ["hosts", "blog.example.com"], ["services", "which has its volume"]]) {
+    await visit(page, `${mock.url}/ui/${path}`);
+    await sees(page, text);
+    assert.deepEqual(await cutOff(page), [], path);
+  }
+  assert.equal(await page.locator(".row b").getByText(service.Name).evaluate((name) => name.getClientRects().length), 1, "lines of the name");
   quiet();
   await close();
 });

@@ -6,23 +6,10 @@ import { compare, matches, parseFilter, type Fields } from "../core/filter.ts";
 import { count as counted } from "../core/format.ts";
 import { useKeys } from "../core/keys.ts";
 import { go, param, setParams } from "../core/url.ts";
+import { fitting, isFlexible, type Column } from "./columns.ts";
 import { useNarrow, useWindow } from "./virtual.tsx";
 
-export interface Column<T> {
-  /** Used in the URL: `?sort=name`, or `?sort=-name` for descending order. */
-  id: string;
-  title: string;
-  /** Track of the grid, for example `8rem` or `minmax(8rem, 2fr)`. Not `auto`: rows must agree. */
-  width: string;
-  cell: (row: T) => ComponentChildren;
-  /** Value to sort by. Without it, the column cannot be sorted. */
-  sort?: (row: T) => string | number;
-  /** Order after the first click on the title: `-1` for times and numbers, whose largest values are of interest. */
-  first?: 1 | -1;
-  right?: boolean;
-  /** A list that is too narrow leaves out such columns, those with the highest number first. */
-  drop?: number;
-}
+export type { Column };
 
 /** An action on the selected row, started with a key. */
 export interface RowAction<T> {
@@ -71,12 +58,12 @@ export function List<T>(props: ListProps<T>) {
   const narrow = useNarrow();
   const order = param("sort") || props.sort;
   const urgent = param("sort") ? undefined : props.urgent;
-  const ids = useThrottled(() => sorted(props, query, order, urgent), props.version, [query, order, urgent === undefined, rows, rows.size]);
+  const { ids, characters } = useThrottled(() => sorted(props, query, order, urgent), props.version, [query, order, urgent === undefined, rows, rows.size]);
   const box = useRef<HTMLDivElement>(null);
   const width = useWidth(box);
   const height = narrow ? ROW_SMALL : ROW;
   const [from, to] = useWindow(box, ids.length, height, narrow ? 0 : ROW);
-  const shown = fitting(columns, width);
+  const shown = fitting(columns, width, characters);
   const active = useSelection(props, ids, box, height);
 
   useLayoutEffect(() => {
@@ -100,7 +87,7 @@ export function List<T>(props: ListProps<T>) {
                 <div onClick={(e) => row && click(e, id, row)} tabIndex={props.href ? undefined : -1} key={id} role="row" aria-rowindex={from + i + 2} class={`row${id === active.id ? " active" : ""}${last ? " last" : ""}`} data-id={id}>
                   {row && (narrow
                     ? <div role="cell" class="small">{link(id, row)}{props.small(row)}</div>
-                    : shown.map((c, n) => <div role="cell" key={c.id} class={c.right ? "right" : undefined}>{n === 0 && link(id, row)}{c.cell(row)}</div>))}
+                    : shown.map((c, n) => <div role="cell" key={c.id} class={c.right ? "right" : isFlexible(c) ? "wraps" : undefined}>{n === 0 && link(id, row)}{c.cell(row)}</div>))}
                 </div>
               );
             })}
@@ -122,7 +109,8 @@ export function List<T>(props: ListProps<T>) {
     return props.href && <a class="open" href={props.href(row)} aria-label={props.label?.(row)} onFocus={() => active.set(id)} />;
   }
 
-  function sorted({ rows, columns, sort }: ListProps<T>, query: string, order: string, urgent?: (row: T) => boolean): string[] {
+  /** The matching rows in their order, and the length of their longest name. */
+  function sorted({ rows, columns, sort }: ListProps<T>, query: string, order: string, urgent?: (row: T) => boolean) {
     const terms = parseFilter(query);
     const column = columns.find((c) => c.id === order.replace(/^-/, "")) ?? columns.find((c) => c.id === sort.replace(/^-/, ""));
     const sign = order.startsWith("-") ? -1 : 1;
@@ -133,28 +121,8 @@ export function List<T>(props: ListProps<T>) {
       if (matches(terms, () => fields(row))) found.push({ id, calm: urgent?.(row) ? 0 : 1, value: column?.sort?.(row) ?? 0, name: name?.sort?.(row) ?? id });
     }
     found.sort((a, b) => a.calm - b.calm || compare(a.value, b.value) * sign || compare(a.name, b.name));
-    return found.map((f) => f.id);
+    return { ids: found.map((f) => f.id), characters: found.reduce((most, f) => Math.max(most, String(f.name).length), 0) };
   }
-}
-
-/** Distance between columns, and of the row from both edges, in pixels; the same as in app.css. */
-const GAP = 20;
-const EDGES = 32;
-
-/** The columns for which a list has room. */
-function fitting<T>(columns: readonly Column<T>[], width: number): Column<T>[] {
-  const least = (c: Column<T>) => {
-    const [, size, unit] = /([\d.]+)(px|rem)/.exec(c.width) ?? [];
-    return GAP + Number(size) * (unit === "rem" ? 16 : 1);
-  };
-  const shown = [...columns];
-  let room = width - EDGES + GAP - shown.reduce((sum, c) => sum + least(c), 0);
-  for (const column of columns.filter((c) => c.drop).sort((a, b) => (b.drop ?? 0) - (a.drop ?? 0))) {
-    if (room >= 0) break;
-    room += least(column);
-    shown.splice(shown.indexOf(column), 1);
-  }
-  return shown;
 }
 
 function Toolbar(props: { name: string; shown: number; all: number; query: string; hint?: string | undefined; children?: ComponentChildren }) {
