@@ -541,6 +541,9 @@ function followLinks() {
 function plainError(text) {
 	return text.replace(/\brpc error: code = \w+ desc = /g, "").replace(/; the next attempt is possible in \d+ s/, "").replace(/^task: /, "");
 }
+function withNodeNames(text, nodes) {
+	return text.replace(/\b[0-9a-z]{25}\b/g, (id) => nodes.get(id)?.Name ?? id);
+}
 var CAUSES = [
 	[/\blookup ([^\s:]+)(?: on \S+)?: no such host/, (host) => `cannot find the host ${host}`],
 	[/\bdial tcp ([^\s]+): connect: connection refused/, (address) => `${address} refuses connections`],
@@ -624,6 +627,9 @@ function kindOf(task, node) {
 	if (ended(task)) return "off";
 	if (task.State === "running") return wanted(task) ? "running" : "off";
 	return (ORDER[task.State] ?? 0) <= 2 || task.State === "ready" ? "waiting" : "starting";
+}
+function sinceOf(task, node) {
+	return node?.State === "down" && !ended(task) ? node.Since : task.Since;
 }
 var PROBATION = 60;
 function slotOf(task) {
@@ -2934,7 +2940,7 @@ function words$1({ Type, Action }, a) {
 		case "task fail":
 		case "task reject": return [
 			"failed",
-			`${a["name"]} failed${a["node"] ? ` on ${a["node"]}` : ""}: ${error}`,
+			`${a["name"]?.replace(/\.[0-9a-z]{25}$/, "")} failed${a["node"] ? ` on ${a["node"]}` : ""}: ${error}`,
 			""
 		];
 		case "volume backup_fail": return [
@@ -5144,4 +5150,4 @@ listen();
 followLinks();
 var root = document.getElementById("app");
 if (root) J(a(Page, {}), root);
-export { standbyState as $, store as $t, useFailures as A, confirmAction as At, entryProblems as B, count as Bt, skep as C, s as Cn, problems as Ct, concerns as D, useStore as Dt, __vitePreload as E, nextFrame as Et, useVolumes as F, copyText as Ft, Traits as G, short as Gt, isError as H, moment as Ht, hostHref as I, Ago as It, useServices as J, get as Jt, nodeName as K, ApiError as Kt, isOnlyPlain as L, useNow as Lt, matches as M, openDialog as Mt, parseFilter as N, toast as Nt, happening as O, useThrottled as Ot, useProtection as P, Copy as Pt, hasEnded as Q, mayChange as Qt, useHosts as R, a as Rt, quote as S, d as Sn, onlyNode as St, shell as T, $ as Tn, serviceProblem as Tt, ListedTraits as U, percent as Ut, hostOf as V, duration as Vt, PreviewNote as W, seconds as Wt, backupState as X, stream as Xt, PREVIEW as Y, lineSocket as Yt, checkState as Z, isAdmin as Zt, applyAvailability as _, setParams as _n, refresh as _t, restartService as a, kindOf as an, isPaused as at, Preview as b, F as bn, Mark as bt, updateImage as c, trouble as cn, labelUsers as ct, differences as d, again as dn, scaleTargets as dt, SEVERITY as en, step as et, facts as f, plainError as fn, at as ft, TEXTS as g, param as gn, withLabel as gt, networkName as h, href as hn, shortImage as ht, removeService as i, isOfEarlierRun as in, PAUSE as it, compare as j, first as jt, useApplications as k, Confirm as kt, change as l, wanted as ln, nextRun as lt, NAMES$1 as m, go as mn, restarted as mt, Title as n, bad as nn, HostLink as nt, rollBack as o, slotOf as on, isWatching as ot, Changes as p, shortError as pn, image as pt, useService as q, call as qt, canScale as r, ended as rn, MAINTENANCE as rt, scaleService as s, taskName as sn, label as st, Facts as t, WORDS as tn, volumeTitle as tt, inspect as u, now as un, scaleRange as ut, removeNode as v, useKeys as vn, usePolled as vt, openTerminal as w, y as wn, reachProblem as wt, docker as x, _ as xn, FirstService as xt, setAvailability as y, A as yn, Problems as yt, byAddress as z, bytes as zt };
+export { standbyState as $, store as $t, useFailures as A, confirmAction as At, entryProblems as B, count as Bt, skep as C, _ as Cn, problems as Ct, concerns as D, $ as Dn, useStore as Dt, __vitePreload as E, y as En, nextFrame as Et, useVolumes as F, copyText as Ft, Traits as G, short as Gt, isError as H, moment as Ht, hostHref as I, Ago as It, useServices as J, get as Jt, nodeName as K, ApiError as Kt, isOnlyPlain as L, useNow as Lt, matches as M, openDialog as Mt, parseFilter as N, toast as Nt, happening as O, useThrottled as Ot, useProtection as P, Copy as Pt, hasEnded as Q, mayChange as Qt, useHosts as R, a as Rt, quote as S, F as Sn, onlyNode as St, shell as T, s as Tn, serviceProblem as Tt, ListedTraits as U, percent as Ut, hostOf as V, duration as Vt, PreviewNote as W, seconds as Wt, backupState as X, stream as Xt, PREVIEW as Y, lineSocket as Yt, checkState as Z, isAdmin as Zt, applyAvailability as _, href as _n, refresh as _t, restartService as a, kindOf as an, isPaused as at, Preview as b, useKeys as bn, Mark as bt, updateImage as c, taskName as cn, labelUsers as ct, differences as d, now as dn, scaleTargets as dt, SEVERITY as en, step as et, facts as f, again as fn, at as ft, TEXTS as g, go as gn, withLabel as gt, networkName as h, withNodeNames as hn, shortImage as ht, removeService as i, isOfEarlierRun as in, PAUSE as it, compare as j, first as jt, useApplications as k, Confirm as kt, change as l, trouble as ln, nextRun as lt, NAMES$1 as m, shortError as mn, restarted as mt, Title as n, bad as nn, HostLink as nt, rollBack as o, sinceOf as on, isWatching as ot, Changes as p, plainError as pn, image as pt, useService as q, call as qt, canScale as r, ended as rn, MAINTENANCE as rt, scaleService as s, slotOf as sn, label as st, Facts as t, WORDS as tn, volumeTitle as tt, inspect as u, wanted as un, scaleRange as ut, removeNode as v, param as vn, usePolled as vt, openTerminal as w, d as wn, reachProblem as wt, docker as x, A as xn, FirstService as xt, setAvailability as y, setParams as yn, Problems as yt, byAddress as z, bytes as zt };

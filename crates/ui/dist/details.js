@@ -1,4 +1,4 @@
-import { $ as standbyState, $t as store, A as useFailures, At as confirmAction, B as entryProblems, Bt as count, C as skep, Cn as s, Ct as problems, D as concerns, Dt as useStore, E as __vitePreload, Et as nextFrame, F as useVolumes, Ft as copyText, G as Traits, Gt as short, H as isError, Ht as moment$1, I as hostHref, It as Ago, J as useServices, Jt as get, K as nodeName, Kt as ApiError, L as isOnlyPlain, Lt as useNow, M as matches, Mt as openDialog, N as parseFilter, Nt as toast, O as happening, Ot as useThrottled, P as useProtection, Pt as Copy, Q as hasEnded, Qt as mayChange, R as useHosts, Rt as a, S as quote, Sn as d, St as onlyNode, T as shell, Tn as $, Tt as serviceProblem, U as ListedTraits, Ut as percent, V as hostOf, Vt as duration, W as PreviewNote, Wt as seconds, X as backupState, Xt as stream, Y as PREVIEW, Yt as lineSocket, Z as checkState, Zt as isAdmin, _ as applyAvailability, _n as setParams, _t as refresh, a as restartService, an as kindOf$1, at as isPaused, b as Preview, bn as F, bt as Mark, c as updateImage, cn as trouble, ct as labelUsers, d as differences, dn as again, dt as scaleTargets, en as SEVERITY, et as step$1, f as facts, fn as plainError, ft as at, g as TEXTS, gn as param, gt as withLabel, h as networkName, hn as href, ht as shortImage, i as removeService, in as isOfEarlierRun, it as PAUSE, j as compare, jt as first, k as useApplications, kt as Confirm, l as change$1, ln as wanted, lt as nextRun, m as NAMES$1, mn as go, mt as restarted, n as Title, nn as bad, nt as HostLink, o as rollBack, on as slotOf, ot as isWatching, p as Changes, pn as shortError, pt as image, q as useService, qt as call, r as canScale, rn as ended, rt as MAINTENANCE, s as scaleService, sn as taskName, st as label, t as Facts$1, tn as WORDS$3, tt as volumeTitle, u as inspect, un as now, ut as scaleRange, v as removeNode, vn as useKeys, vt as usePolled, w as openTerminal, wn as y, wt as reachProblem, x as docker, xn as _, xt as FirstService, y as setAvailability, yn as A, yt as Problems$1, z as byAddress, zt as bytes } from "./app.js";
+import { $ as standbyState, $t as store, A as useFailures, At as confirmAction, B as entryProblems, Bt as count, C as skep, Cn as _, Ct as problems, D as concerns, Dn as $, Dt as useStore, E as __vitePreload, En as y, Et as nextFrame, F as useVolumes, Ft as copyText, G as Traits, Gt as short, H as isError, Ht as moment$1, I as hostHref, It as Ago, J as useServices, Jt as get, K as nodeName, Kt as ApiError, L as isOnlyPlain, Lt as useNow, M as matches, Mt as openDialog, N as parseFilter, Nt as toast, O as happening, Ot as useThrottled, P as useProtection, Pt as Copy, Q as hasEnded, Qt as mayChange, R as useHosts, Rt as a, S as quote, Sn as F, St as onlyNode, T as shell, Tn as s, Tt as serviceProblem, U as ListedTraits, Ut as percent, V as hostOf, Vt as duration, W as PreviewNote, Wt as seconds, X as backupState, Xt as stream, Y as PREVIEW, Yt as lineSocket, Z as checkState, Zt as isAdmin, _ as applyAvailability, _n as href, _t as refresh, a as restartService, an as kindOf$1, at as isPaused, b as Preview, bn as useKeys, bt as Mark, c as updateImage, cn as taskName, ct as labelUsers, d as differences, dn as now, dt as scaleTargets, en as SEVERITY, et as step$1, f as facts, fn as again, ft as at, g as TEXTS, gn as go, gt as withLabel, h as networkName, hn as withNodeNames, ht as shortImage, i as removeService, in as isOfEarlierRun, it as PAUSE, j as compare, jt as first, k as useApplications, kt as Confirm, l as change$1, ln as trouble, lt as nextRun, m as NAMES$1, mn as shortError, mt as restarted, n as Title, nn as bad, nt as HostLink, o as rollBack, on as sinceOf, ot as isWatching, p as Changes, pn as plainError, pt as image, q as useService, qt as call, r as canScale, rn as ended, rt as MAINTENANCE, s as scaleService, sn as slotOf, st as label, t as Facts$1, tn as WORDS$3, tt as volumeTitle, u as inspect, un as wanted, ut as scaleRange, v as removeNode, vn as param, vt as usePolled, w as openTerminal, wn as d, wt as reachProblem, x as docker, xn as A, xt as FirstService, y as setAvailability, yn as setParams, yt as Problems$1, z as byAddress, zt as bytes } from "./app.js";
 // \0rolldown/runtime.js
 var __defProp = Object.defineProperty;
 var __exportAll = (all, flags) => {
@@ -1265,7 +1265,7 @@ function Requests({ address, addresses, service, logs }) {
 		value.missing && a("p", {
 			class: "notice d-break",
 			role: "note",
-			children: value.missing
+			children: withNodeNames(value.missing, store.Nodes)
 		}),
 		a(List, {
 			name: "requests",
@@ -2024,11 +2024,11 @@ function Load({ query, extras, children }) {
 	}, [query]);
 	if (error && !history) return a("div", {
 		class: "d-page",
-		children: a("p", {
+		children: [a("p", {
 			class: "error",
 			role: "alert",
-			children: error
-		})
+			children: ["The charts are missing: ", withNodeNames(error, store.Nodes)]
+		}), children]
 	});
 	if (!history) return a("div", {
 		class: "d-page",
@@ -3474,6 +3474,7 @@ function Head({ task, service }) {
 // src/service/tasks.tsx
 var node = (task) => store.Nodes.get(task.Node ?? "");
 var kind$1 = (task) => kindOf$1(task, node(task));
+var since$1 = (task) => sinceOf(task, node(task));
 var word$1 = (task) => kind$1(task) === "lost" ? "lost" : !ended(task) && !wanted(task) ? "stopping" : task.State;
 function columns$1(service, old, failures, shell) {
 	const usage = (t) => store.taskLoad.get(t.ID);
@@ -3516,10 +3517,10 @@ function columns$1(service, old, failures, shell) {
 			drop: 1,
 			first: -1,
 			cell: (t) => a(Ago, {
-				time: t.Since,
+				time: since$1(t),
 				ago: false
 			}),
-			sort: (t) => t.Since ?? 0
+			sort: (t) => since$1(t) ?? 0
 		},
 		{
 			id: "cpu",
@@ -3680,7 +3681,7 @@ function Tasks$1({ service, full }) {
 				a(Mark, { kind: kind$1(t) }),
 				a("b", { children: taskName(t, service, node(t)) }),
 				a(Ago, {
-					time: t.Since,
+					time: since$1(t),
 					ago: false
 				})
 			]
@@ -4366,6 +4367,7 @@ function read(raw) {
 	const name = a["com.docker.swarm.task.name"] ?? a.name ?? short(raw.Actor?.ID ?? "");
 	const shown = service ? name.replace(/\.[a-z0-9]{25}$/, "") : name;
 	const detail = Object.entries(a).filter(([k]) => k !== "name" && !k.startsWith("com.docker.")).map(([k, v]) => `${k}=${v}`).join("  ");
+	const isFailure = /^(oom|kill|health_status: unhealthy)$/.test(raw.Action) || /^(exec_)?die$/.test(raw.Action) && a.exitCode !== "0";
 	counter += 1;
 	return {
 		id: String(counter),
@@ -4375,7 +4377,8 @@ function read(raw) {
 		node: raw.Node ?? "",
 		name: shown,
 		link: linkOf(raw, service ?? ""),
-		detail
+		detail,
+		isFailure
 	};
 }
 function linkOf(raw, service) {
@@ -4431,7 +4434,7 @@ var COLUMNS$4 = [
 		title: "Event",
 		width: "minmax(11rem, 1fr)",
 		cell: (e) => a("span", {
-			class: /die|oom|kill|unhealthy/.test(e.action) ? "failed" : void 0,
+			class: e.isFailure ? "failed" : void 0,
 			children: e.action
 		}),
 		sort: (e) => e.action
@@ -4460,7 +4463,7 @@ var COLUMNS$4 = [
 		width: "minmax(8rem, 4fr)",
 		drop: 2,
 		cell: (e) => a("span", {
-			class: "faint",
+			class: "faint one-line",
 			title: e.detail,
 			children: e.detail
 		})
@@ -5190,7 +5193,7 @@ var serviceOf = (t) => store.Services.get(t.Service ?? "");
 var nodeOf = (t) => store.Nodes.get(t.Node ?? "");
 var name = (t) => taskName(t, serviceOf(t), nodeOf(t));
 var kind = (t) => wanted(t) || ended(t) || nodeOf(t)?.State === "down" ? kindOf$1(t, nodeOf(t)) : "off";
-var since = (t) => kind(t) === "lost" && !ended(t) ? nodeOf(t)?.Since : t.Since;
+var since = (t) => sinceOf(t, nodeOf(t));
 var word = (t) => !wanted(t) && !ended(t) && nodeOf(t)?.State === "ready" ? "stopping" : WORDS$3[kind(t)];
 var COLUMNS$2 = [
 	{

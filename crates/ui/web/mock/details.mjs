@@ -115,6 +115,7 @@ function why({ world, match }) {
 function load({ world, url }) {
   const service = url.searchParams.get("service");
   const node = url.searchParams.get("node");
+  if (world.find("Nodes", node)?.State === "down") throw { status: 503, message: `node ${node} is not ready` };
   const Step = 60;
   const wave = (i, n, scale) => Number((scale * (1 + 0.5 * Math.sin(i / 90 + n) + 0.25 * Math.sin(i / 7 + n * 3))).toFixed(3));
   const series = (ID, Name, n) => ({

@@ -24,16 +24,16 @@ const VOLUMES = ["shop_db", "grafana", "backup-cache"].map((Name, i) => ({
 
 /** Events for the start of the list, and one more each second. */
 function* events(world) {
-  const kinds = [["container", "start"], ["container", "health_status: healthy"], ["service", "update"], ["container", "die"], ["node", "update"], ["network", "connect"]];
+  const kinds = [["container", "start"], ["container", "health_status: healthy"], ["service", "update"], ["container", "die"], ["node", "update"], ["network", "connect"], ["container", "exec_die"]];
   for (let i = 0; ; i += 1) {
     const [Type, Action] = kinds[i % kinds.length];
     const services = [...world.tables.Services.values()];
     const nodes = [...world.tables.Nodes.values()];
-    const service = services[(i * 7) % (services.length || 1)];
+    const service = services[(i * 11) % (services.length || 1)];
     const node = nodes[i % (nodes.length || 1)];
     const name = Type === "node" ? node?.Name : Type === "container" ? `${service?.Name ?? "x"}.1.${node?.ID ?? ""}` : Type === "network" ? "shop_default" : service?.Name;
     const ID = Type === "node" ? node?.ID : Type === "service" ? service?.ID : `e${i}`.padEnd(64, "0");
-    const Attributes = { name, ...(Type === "container" ? { image: service?.Image, "com.docker.swarm.service.name": service?.Name } : {}), ...(Action === "die" ? { exitCode: "137" } : {}) };
+    const Attributes = { name, ...(Type === "container" ? { image: service?.Image, "com.docker.swarm.service.name": service?.Name } : {}), exitCode: { die: "137", exec_die: "0" }[Action] };
     yield { Type, Action, Actor: { ID, Attributes }, scope: Type === "container" ? "local" : "swarm", Node: Type === "container" ? node?.Name : "m1" };
   }
 }

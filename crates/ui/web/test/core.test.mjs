@@ -16,6 +16,7 @@ const { bytes, count, duration, percent } = await load("core/format.ts");
 const { latest } = await load("core/events.ts");
 const { applications } = await load("home/model.ts");
 const { onlyNode, problems } = await load("core/problems.ts");
+const { sinceOf } = await load("core/summary.ts");
 const { plainError, shortError } = await load("core/errors.ts");
 const { lines } = await load("core/api.ts");
 const { leaving } = await load("volumes/leaving.ts");
@@ -303,4 +304,9 @@ test("texts have enough contrast in light and dark mode", async () => {
       }
     }
   });
+});
+
+test("a task is lost since its node went down", () => {
+  const [down, ready] = ["down", "ready"].map((State) => ({ State, Since: 500 }));
+  assert.deepEqual([sinceOf(task("t1"), down), sinceOf(task("t1"), ready), sinceOf(task("t1", { State: "failed" }), down)], [500, 100, 100]);
 });

@@ -317,6 +317,7 @@ test("events of the timeline become sentences, and deploys are marked", () => {
   assert.equal(words("service", "update", { "updatestate.old": "updating", "updatestate.new": "paused" }), "failed|update paused|");
   assert.equal(words("service", "update", { client: "ann@m1" }), "running|settings changed|updated");
   assert.equal(words("task", "fail", { name: "web.2", node: "w1", error: "task: non-zero exit (3)" }), "failed|web.2 failed on w1: exit 3|");
+  assert.equal(words("task", "fail", { name: `job.${"n".repeat(25)}`, node: "w1", error: "full" }), "failed|job failed on w1: full|");
   assert.equal(words("node", "update", { "state.new": "down" }), "lost|is down|down");
   assert.equal(words("node", "update", { "disk.new": "full" }), "failed|its disk is full|disk full");
   assert.equal(happening(event("service", "create", {})).time, 5);

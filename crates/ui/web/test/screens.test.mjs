@@ -83,6 +83,24 @@ test("lists show long names and reasons in full", async () => {
   await close();
 });
 
+test("the end of a successful health check is no failure", async () => {
+  const { page, quiet, close } = await open({ path: "/ui/events" });
+  await sees(page, "exec_die");
+  assert.deepEqual(new Set(await page.locator(".row .failed").allTextContents()), new Set(["die"]));
+  quiet();
+  await close();
+});
+
+test("a node that is down has no charts, but its name and what has happened", async () => {
+  const { page, mock, close } = await open();
+  const { ID, Name } = mock.world.find("Nodes", "worker-3");
+  mock.world.events.push({ Type: "node", Action: "update", Actor: { ID, Attributes: { name: Name, "state.old": "ready", "state.new": "down" } }, timeNano: (Date.now() - 1000) * 1e6 });
+  await visit(page, `${mock.url}/ui/nodes/worker-3?tab=charts`);
+  await sees(page, "The charts are missing: node worker-3 is not ready");
+  await sees(page, "What has happened");
+  await close();
+});
+
 const EMPTY = [
   ["no swarm", { state: "no-swarm" }, "/ui/", ["This host is not part of a swarm", "skep swarm init", "traefik"]],
   ["worker", { state: "worker" }, "/ui/services", ["This host is a worker", "m2 10.0.0.2:2377", "traefik"]],

@@ -2,10 +2,12 @@
 import type { ComponentChildren } from "preact";
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { get } from "../core/api.ts";
+import { withNodeNames } from "../core/errors.ts";
 import { again } from "../core/request.ts";
 import { at } from "../actions/spec.ts";
 import { inspect } from "../actions/update.ts";
 import type { Node, Service } from "../core/rows.ts";
+import { store } from "../core/store.ts";
 import type { Chart, Extras, History, Unit } from "./plot.ts";
 import { Timeline, useMarks, useTimeline } from "./timeline.tsx";
 import { FORMATS } from "./units.ts";
@@ -54,7 +56,7 @@ function Load({ query, extras, children }: { query: string; extras: Extras; chil
     const timer = setInterval(() => { if (!document.hidden) void load(); }, REFRESH);
     return () => { clearInterval(timer); abort.abort(); };
   }, [query]);
-  if (error && !history) return <div class="d-page"><p class="error" role="alert">{error}</p></div>;
+  if (error && !history) return <div class="d-page"><p class="error" role="alert">The charts are missing: {withNodeNames(error, store.Nodes)}</p>{children}</div>;
   if (!history) return <div class="d-page" aria-busy="true" />;
   if (!history.Series.some((s) => s.Cpu?.some((v) => v !== null))) {
     return <div class="empty"><h2>No figures yet</h2><p class="soft">The nodes record the load from now on. The first figures arrive within a minute.</p></div>;

@@ -75,7 +75,8 @@ function words({ Type, Action }: SwarmEvent, a: Attributes): Words {
   switch (`${Type} ${Action}`) {
     case "task fail":
     case "task reject":
-      return ["failed", `${a["name"]} failed${a["node"] ? ` on ${a["node"]}` : ""}: ${error}`, ""];
+      // Without a slot, the name ends with the ID of the node.
+      return ["failed", `${a["name"]?.replace(/\.[0-9a-z]{25}$/, "")} failed${a["node"] ? ` on ${a["node"]}` : ""}: ${error}`, ""];
     case "volume backup_fail":
       return ["failed", `the backup of ${a["name"]} failed: ${error}`, ""];
     case "volume backup_overdue":

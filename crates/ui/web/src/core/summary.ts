@@ -30,6 +30,11 @@ export function kindOf(task: Task, node?: Node): Kind {
   return (ORDER[task.State] ?? 0) <= 2 || task.State === "ready" ? "waiting" : "starting";
 }
 
+/** When a task got its state. A lost one has reported nothing, so the time is that of its node. */
+export function sinceOf(task: Task, node?: Node): number | undefined {
+  return node?.State === "down" && !ended(task) ? node.Since : task.Since;
+}
+
 export interface Summary {
   kind: Kind;
   /** Tasks that run, or for jobs have completed. */

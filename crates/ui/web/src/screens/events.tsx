@@ -30,6 +30,7 @@ interface Event {
   name: string;
   link: string;
   detail: string;
+  isFailure: boolean;
 }
 
 /** Events that the page keeps; about 2 MB. Older ones are dropped. */
@@ -47,8 +48,10 @@ function read(raw: Raw): Event {
   // Names of a swarm's containers end with the ID of their task.
   const shown = service ? name.replace(/\.[a-z0-9]{25}$/, "") : name;
   const detail = Object.entries(a).filter(([k]) => k !== "name" && !k.startsWith("com.docker.")).map(([k, v]) => `${k}=${v}`).join("  ");
+  // Each health check ends with `exec_die`. What follows a colon can be a command.
+  const isFailure = /^(oom|kill|health_status: unhealthy)$/.test(raw.Action) || (/^(exec_)?die$/.test(raw.Action) && a.exitCode !== "0");
   counter += 1;
-  return { id: String(counter), time: (raw.timeNano ?? 0) / 1e9 || seconds(raw.time), type: raw.Type, action: raw.Action, node: raw.Node ?? "", name: shown, link: linkOf(raw, service ?? ""), detail };
+  return { id: String(counter), time: (raw.timeNano ?? 0) / 1e9 || seconds(raw.time), type: raw.Type, action: raw.Action, node: raw.Node ?? "", name: shown, link: linkOf(raw, service ?? ""), detail, isFailure };
 }
 
 function linkOf(raw: Raw, service: string): string {
@@ -68,10 +71,10 @@ const COLUMNS: Column<Event>[] = [
   { id: "time", title: "Time", width: "4.5rem", cell: (e) => <span title={moment(e.time)}>{clock.format(e.time * 1000)}</span>, sort: (e) => e.time, first: -1 },
   { id: "ago", title: "", width: "5.5rem", drop: 4, cell: (e) => <span class="faint"><Ago time={e.time} /></span> },
   { id: "type", title: "Type", width: "6rem", cell: (e) => <span class="soft">{e.type}</span>, sort: (e) => e.type },
-  { id: "action", title: "Event", width: "minmax(11rem, 1fr)", cell: (e) => <span class={/die|oom|kill|unhealthy/.test(e.action) ? "failed" : undefined}>{e.action}</span>, sort: (e) => e.action },
+  { id: "action", title: "Event", width: "minmax(11rem, 1fr)", cell: (e) => <span class={e.isFailure ? "failed" : undefined}>{e.action}</span>, sort: (e) => e.action },
   { id: "node", title: "Node", width: "minmax(6rem, 1fr)", drop: 3, cell: (e) => <span class="soft">{e.node}</span>, sort: (e) => e.node },
   { id: "name", title: "Object", width: "minmax(9rem, 2fr)", cell: (e) => <b>{e.name}</b>, sort: (e) => e.name },
-  { id: "detail", title: "Details", width: "minmax(8rem, 4fr)", drop: 2, cell: (e) => <span class="faint" title={e.detail}>{e.detail}</span> },
+  { id: "detail", title: "Details", width: "minmax(8rem, 4fr)", drop: 2, cell: (e) => <span class="faint one-line" title={e.detail}>{e.detail}</span> },
 ];
 
 /** Follows the events of all nodes, or without a swarm those of this host, and connects again if the stream ends. */

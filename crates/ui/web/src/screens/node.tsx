@@ -7,7 +7,7 @@ import { bytes, percent } from "../core/format.ts";
 import type { Node, Task } from "../core/rows.ts";
 import { mayChange } from "../core/session.ts";
 import { store } from "../core/store.ts";
-import { bad, ended, kindOf, SEVERITY, taskName, wanted, WORDS } from "../core/summary.ts";
+import { bad, ended, kindOf, SEVERITY, sinceOf, taskName, wanted, WORDS } from "../core/summary.ts";
 import { href, param, setParams } from "../core/url.ts";
 import { removeNode, setAvailability } from "../actions/node.tsx";
 import { NodeLoad } from "../charts/load.tsx";
@@ -24,7 +24,7 @@ const serviceOf = (t: Task) => store.Services.get(t.Service ?? "");
 const nodeOf = (t: Task) => store.Nodes.get(t.Node ?? "");
 const name = (t: Task) => taskName(t, serviceOf(t), nodeOf(t));
 const kind = (t: Task) => (wanted(t) || ended(t) || nodeOf(t)?.State === "down" ? kindOf(t, nodeOf(t)) : "off");
-const since = (t: Task) => (kind(t) === "lost" && !ended(t) ? nodeOf(t)?.Since : t.Since);
+const since = (t: Task) => sinceOf(t, nodeOf(t));
 const word = (t: Task) => (!wanted(t) && !ended(t) && nodeOf(t)?.State === "ready" ? "stopping" : WORDS[kind(t)]);
 
 const COLUMNS: Column<Task>[] = [

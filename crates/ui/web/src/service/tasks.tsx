@@ -7,7 +7,7 @@ import { bytes, percent } from "../core/format.ts";
 import type { Service, Task } from "../core/rows.ts";
 import { mayChange } from "../core/session.ts";
 import { store } from "../core/store.ts";
-import { bad, ended, isOfEarlierRun, kindOf, slotOf, taskName, wanted, WORDS } from "../core/summary.ts";
+import { bad, ended, isOfEarlierRun, kindOf, sinceOf, slotOf, taskName, wanted, WORDS } from "../core/summary.ts";
 import { href, param, setParams } from "../core/url.ts";
 import { Ago } from "../parts/ago.tsx";
 import { List, type Column } from "../parts/list.tsx";
@@ -19,6 +19,7 @@ import { OpenTask } from "./task.tsx";
 
 const node = (task: Task) => store.Nodes.get(task.Node ?? "");
 const kind = (task: Task) => kindOf(task, node(task));
+const since = (task: Task) => sinceOf(task, node(task));
 /** A task that runs although it is no longer wanted is about to stop. On a lost node, its state is unknown. */
 const word = (task: Task) => (kind(task) === "lost" ? "lost" : !ended(task) && !wanted(task) ? "stopping" : task.State);
 
@@ -31,7 +32,7 @@ function columns(service: Service, old: ReadonlySet<string>, failures: Failures,
       sort: (t) => (old.has(t.ID) ? 1e12 - (t.Since ?? 0) : (t.Slot ?? 0)) },
     { id: "state", title: "State", width: "5rem", cell: (t) => <span class={kind(t)}>{word(t)}</span>, sort: word },
     { id: "node", title: "Node", width: "minmax(6rem, 1fr)", cell: (t) => <NodeLink task={t} />, sort: (t) => node(t)?.Name ?? "" },
-    { id: "since", title: "Since", width: "5rem", drop: 1, first: -1, cell: (t) => <Ago time={t.Since} ago={false} />, sort: (t) => t.Since ?? 0 },
+    { id: "since", title: "Since", width: "5rem", drop: 1, first: -1, cell: (t) => <Ago time={since(t)} ago={false} />, sort: (t) => since(t) ?? 0 },
     { id: "cpu", title: "CPU", width: "3.5rem", right: true, first: -1, drop: 2, cell: (t) => { const u = usage(t); return u ? percent(u[0]) : ""; }, sort: (t) => usage(t)?.[0] ?? -1 },
     { id: "memory", title: "Memory", width: "5rem", right: true, first: -1, drop: 2, cell: (t) => { const u = usage(t); return u ? bytes(u[1]) : ""; }, sort: (t) => usage(t)?.[1] ?? -1 },
     { id: "note", title: "Details", width: "minmax(8rem, 4fr)", cell: (t) => <Note task={t} before={ended(t) ? undefined : failures.get(slotOf(t))} /> },
@@ -89,7 +90,7 @@ export function Tasks({ service, full }: { service: Service; full: FullService |
         fields={(t) => ({ name: taskName(t, service, node(t)), node: node(t)?.Name ?? "", state: [word(t), WORDS[kind(t)]], error: t.Err ?? "" })}
         small={(t) => (
           <>
-            <span class="line1"><Mark kind={kind(t)} /><b>{taskName(t, service, node(t))}</b><Ago time={t.Since} ago={false} /></span>
+            <span class="line1"><Mark kind={kind(t)} /><b>{taskName(t, service, node(t))}</b><Ago time={since(t)} ago={false} /></span>
             <span class="line2">{t.Err ? <span class={kind(t)}>{word(t)}: {shortError(t.Err)}</span> : `${word(t)} on ${node(t)?.Name ?? "no node"}`}</span>
           </>
         )}
