@@ -10,8 +10,8 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::Uri;
 use axum::response::IntoResponse;
-use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
+use rustls::{AlertDescription, ClientConfig};
 use skep_own_api::entry::{CheckBody, CheckResult};
 use skep_tls::AcceptAny;
 use skep_types::answers::{Answer, StackAddress};
@@ -84,7 +84,7 @@ impl Address {
             .with_no_client_auth();
         let name = ServerName::try_from(self.host.clone()).map_err(|e| ("certificate", format!("{}: {e}", self.host)))?;
         let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await;
-        self.status(stream.map_err(|e| ("certificate", format!("no certificate yet ({e})")))?).await
+        self.status(stream.map_err(|e| ("certificate", handshake_error(&e)))?).await
     }
 
     /// Sends the request on a connection. The connection closes before the body of the response is read.
@@ -98,6 +98,14 @@ impl Address {
     async fn dns_error(&self) -> Option<String> {
         let found = timeout(DNS_LIMIT, tokio::net::lookup_host((self.host.as_str(), self.port))).await.ok()?;
         found.err().map(|e| e.to_string())
+    }
+}
+
+/// Describes a failed handshake. An entry without a certificate for the name sends an alert whose words would mislead.
+fn handshake_error(error: &std::io::Error) -> String {
+    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        Some(rustls::Error::AlertReceived(AlertDescription::AccessDenied)) => "no certificate yet".to_owned(),
+        _ => format!("no TLS connection ({error})"),
     }
 }
 
@@ -201,5 +209,26 @@ mod tests {
         server.await.expect("the server has ended");
         let error = address.request(Ipv4Addr::LOCALHOST.into()).await.expect_err("closed");
         assert_eq!(error.0, "connection", "{error:?}");
+    }
+
+    #[tokio::test]
+    async fn missing_certificate_is_told_from_other_errors_of_tls() {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a port");
+        let port = listener.local_addr().expect("bound").port();
+        let config = rustls::ServerConfig::builder_with_provider(skep_tls::provider())
+            .with_safe_default_protocol_versions()
+            .expect("versions")
+            .with_no_client_auth()
+            .with_cert_resolver(Arc::new(rustls::server::ResolvesServerCertUsingSni::new()));
+        let server = tokio::spawn(async move {
+            let (stream, _) = listener.accept().await.expect("a client");
+            assert!(tokio_rustls::TlsAcceptor::from(Arc::new(config)).accept(stream).await.is_err());
+            drop(listener.accept().await.expect("a client"));
+        });
+        let address = Address { port, ..Address::parse("https://shop.test/").expect("valid") };
+        assert_eq!(address.request(Ipv4Addr::LOCALHOST.into()).await, Err(("certificate", "no certificate yet".to_owned())));
+        let (_, error) = address.request(Ipv4Addr::LOCALHOST.into()).await.expect_err("closed");
+        assert!(error.starts_with("no TLS connection ("), "{error}");
+        server.await.expect("the server has ended");
     }
 }
