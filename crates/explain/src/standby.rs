@@ -21,7 +21,12 @@ fn rows<'a>(service: &'a Value, key: &str) -> impl DoubleEndedIterator<Item = &'
 /// Returns the slots that should have a standby.
 fn slots(service: &Value) -> impl Iterator<Item = u64> {
     let is_requested = service["Spec"]["Labels"][COPIES].as_str().is_some_and(|copies| copies.trim() == "2");
-    1..=if is_requested { service["Spec"]["Mode"]["Replicated"]["Replicas"].as_u64().unwrap_or(1) } else { 0 }
+    let replicas = service["Spec"]["Mode"]["Replicated"]["Replicas"].as_u64().unwrap_or(1);
+    1..=if is_requested { replicas.max(is_asleep(service).into()) } else { 0 }
+}
+
+fn is_asleep(service: &Value) -> bool {
+    service["Scale"]["Asleep"] == true
 }
 
 /// True if a standby reports an error.
@@ -140,6 +145,7 @@ pub(crate) fn lines(service: &Value, running: &[&Value], nodes: &[Value], names:
                 }));
                 lines.extend(quorum(&task, standby, nodes, names));
             }
+            None if is_asleep(service) => lines.push(format!("  {task} has no standby. It can get one when it runs again")),
             None if last.is_some_and(|row| is_within(row, CHOOSING)) => {
                 lines.push(format!("  {task} has no standby yet. It gets a new one shortly, if another node can run it"));
             }
@@ -193,6 +199,8 @@ mod tests {
         let later = lines(&service, &[&json!({"Slot": 1, "NodeID": "node1"})], &nodes[1..], &names, now);
         assert!(later[0].contains("because a node that is now removed failed"), "{later:?}");
         assert_eq!(later[1], "  db.1 has since moved to node1");
+        (service["Spec"]["Mode"]["Replicated"]["Replicas"], service["Scale"]) = (json!(0), json!({"Asleep": true}));
+        assert_eq!(lines(&service, &[], &nodes, &names, now)[1], "  db.1 has no standby. It can get one when it runs again");
     }
 
     #[test]

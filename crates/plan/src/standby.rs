@@ -168,10 +168,15 @@ pub fn could_run(store: &Store, service: &Service, node: &Node) -> bool {
     node.accepts_tasks() && can_run(store, service, node)
 }
 
+/// True for the slot that the next client of a sleeping service starts. Its files must be ready by then.
+fn sleeps(service: &Service, slot: u64) -> bool {
+    slot == 1 && service.scale.as_ref().is_some_and(|scale| scale.is_asleep)
+}
+
 /// True if the slot of a standby needs a node, and could run on the one with the copy.
 fn can_take_over(store: &Store, service: &Service, standby: &Standby) -> bool {
     !is_moving(store, standby)
-        && desired_task(store, service, standby.slot).is_some()
+        && (desired_task(store, service, standby.slot).is_some() || sleeps(service, standby.slot))
         && store.node(standby.node).is_some_and(|node| could_run(store, service, node))
 }
 
@@ -255,7 +260,7 @@ fn is_moving(store: &Store, standby: &Standby) -> bool {
 fn is_obsolete(store: &Store, service: &Service, standby: &Standby, now: Time) -> bool {
     let own = slot_volumes(service, standby.slot);
     let is_elsewhere = |name: &String| store.volume(name).is_some_and(|record| record.holder != standby.primary);
-    if standby.slot > service.spec.mode.replicas()
+    if (standby.slot > service.spec.mode.replicas() && !sleeps(service, standby.slot))
         || own.iter().any(|name| !standby.volumes.contains(name))
         || volume::names(store, service, standby.slot).iter().any(is_elsewhere)
         || holds_any(store, standby.node, &standby.volumes)

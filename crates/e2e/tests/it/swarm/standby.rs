@@ -160,6 +160,37 @@ fn standby_takes_over_after_a_loss_of_power_and_a_partition() {
 }
 
 #[test]
+fn sleeping_service_keeps_its_standby_and_wakes_there() {
+    needs!();
+    let Some(db) = Database::start("2s") else { return skip("needs the static busybox") };
+    let [first, second] = db.await_standby("current");
+    let falls_asleep = |host| {
+        let has_ended = || db.d(host, "ps -q").ok().is_empty();
+        wait("no task", || that(db.service()["Scale"]["Asleep"] == true && has_ended(), db.run("why db").out));
+    };
+    let _ = db.run("service update -d --scale 0..1 --scale-idle 1s db").ok();
+    falls_asleep(first);
+    let written = db.lines(first);
+    db.await_copy(second, written);
+    db.cut(first);
+    db.power_off(first);
+    db.await_why(&format!("db.1 moved to its standby {second} at "));
+    assert_eq!(db.service()["Scale"]["Asleep"], true);
+    let client = db.connect();
+    assert_eq!(db.await_task(second), written);
+
+    // A drain hands the files over as well.
+    db.power_on(first);
+    assert_eq!(db.await_standby("current"), [second, first]);
+    drop(client);
+    falls_asleep(second);
+    let written = db.lines(second);
+    let _ = db.run(&format!("node update --availability drain {second}")).ok();
+    db.await_why(&format!("db.1 moved to its standby {first} at "));
+    assert_eq!(db.lines(first), written);
+}
+
+#[test]
 fn primary_without_managers_hands_over_without_loss() {
     needs!();
     let Some(db) = Database::start("1h") else { return skip("needs the static busybox") };
