@@ -22,6 +22,7 @@ use skep_types::load::{LoadReadings, TaskLoad};
 use skep_types::object::{Service, Task, TaskState};
 use skep_types::scale::ScaleStatus;
 use skep_types::spec::ServiceMode;
+use skep_types::stack::STOPPED_LABEL;
 use skep_types::{ServiceId, Time};
 
 use crate::Due;
@@ -49,7 +50,9 @@ pub fn revise(store: &Store, settings: Option<&Scale>, old: Option<&Service>, se
     };
     // The number of a service that was already scaled by its load.
     let current = old.filter(|old| old.scale.is_some() && !is_watched(old)).map(|old| old.spec.mode.replicas());
-    let was_asleep = old.and_then(|old| old.scale.as_ref()).is_some_and(|scale| scale.is_asleep);
+    // A sleeping service has the number 0 already, so only the label shows that a user stops it.
+    let was_asleep = old.and_then(|old| old.scale.as_ref()).is_some_and(|scale| scale.is_asleep)
+        && !service.spec.labels.contains_key(STOPPED_LABEL);
     let may_sleep = settings.is_some_and(|settings| settings.idle.is_some() && !settings.is_watching);
     let number = match (current, settings) {
         // Without tasks, clients submit the present number, 0, with other changes.

@@ -208,6 +208,18 @@ fn service_without_work_sleeps_until_a_client_connects() {
     w.dirty.loads.insert(S);
     w.pass(600);
     assert_eq!((w.number(), w.scale().is_asleep), (0, false));
+
+    // The same while it sleeps, as `stack stop` does it.
+    w.submit(sleeping(1, "6m"), false);
+    quiet(&mut w, 0, 600);
+    assert!(w.scale().is_asleep);
+    let mut stopped = sleeping(0, "6m");
+    stopped.labels.insert(skep_types::stack::STOPPED_LABEL.to_owned(), "1".to_owned());
+    w.submit(stopped, false);
+    w.readings.put_connected(8080, w.now);
+    w.dirty.loads.insert(S);
+    w.settle();
+    assert_eq!((w.number(), w.scale().is_asleep), (0, false));
 }
 
 #[test]

@@ -175,9 +175,16 @@ pub(super) async fn scale(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let mut scaled = Vec::new();
     for (name, n) in desired {
         let done = async {
-            let service = find(client, name).await?;
+            let mut service = find(client, name).await?;
             let mut spec = service["Spec"].clone();
             set_scale(&mut spec, n)?;
+            if n == 0 && service["Scale"]["Asleep"] == true {
+                // It has this number already. The label of `stack stop` ends its sleep, and is not needed afterwards.
+                let mut stopped = spec.clone();
+                stopped["Labels"][skep_types::stack::STOPPED_LABEL] = json!("1");
+                send(client, &service, &stopped, &[], &[]).await?;
+                service = find(client, name).await?;
+            }
             send(client, &service, &spec, &[], &[]).await
         };
         match done.await {

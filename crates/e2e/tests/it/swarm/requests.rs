@@ -233,9 +233,10 @@ fn request_wakes_a_sleeping_service_without_ports() {
         println!("answer through {host} after {:.2} s", begin.elapsed().as_secs_f64());
         assert!(page.as_ref().is_ok_and(|page| page.contains("Hostname: ")), "{page:?}");
     }
-    // A user has stopped it. The command is repeated, because it has no effect if the service has just fallen asleep.
+    // A user stops it while it sleeps.
+    wait("no task without requests", is_asleep);
+    let _ = bed.skep("manager", &["service", "scale", "-d", "web=0"]).ok();
     wait("an answer without a task", || {
-        let _ = bed.skep("manager", &["service", "scale", "-d", "web=0"]).ok();
         let page = KeptConnection::default().get(&bed.address("worker2"), 80, NAME);
         that(page.as_ref().is_err_and(|e| e.contains("503") && e.contains("no running task")), format!("{page:?}"))
     });
