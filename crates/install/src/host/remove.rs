@@ -42,8 +42,8 @@ pub(super) async fn remove(app: &App, matches: &Matches) -> Result<u8, Failure> 
     let is_forced = matches.on("force");
     let mut warning = warning(&names.join(", "), is_lost, keep_data);
     if !is_lost && !is_forced {
-        let left = volumes::services_at_risk(app, &nodes.iter().collect::<Vec<_>>(), false).await?;
-        warning = format!("{warning}\n{}", volumes::describe(&left)).trim_end().to_owned();
+        let services = volumes::services_at_risk(app, &nodes.iter().collect::<Vec<_>>()).await?;
+        warning = format!("{warning}\n{services}").trim_end().to_owned();
     }
     require_yes(is_forced, &warning)?;
     for node in &nodes {

@@ -7,7 +7,7 @@ use skep_own_api::forecast::{Forecast, ForecastBody, TaskEffect};
 use skep_own_api::volumes::{MoveBody, NodeVolume};
 use skep_types::reason::Reason;
 
-use super::volumes::Left;
+use super::volumes::{Left, is_idle};
 use crate::app::{App, Failure};
 use crate::client::query;
 use crate::commands::volume::moving;
@@ -24,6 +24,18 @@ fn target<'a>(forecast: &'a Forecast, service: &Value) -> Option<&'a str> {
     let is_own = |row: &&TaskEffect| service["ID"] == row.service_id();
     let moves = forecast.moves.iter().filter(is_own).filter_map(|row| row.to.as_deref());
     moves.chain(forecast.waits.iter().filter(is_own).filter_map(|row| row.move_to.as_deref())).find(|to| !to.is_empty())
+}
+
+/// Returns a node for an idle service, which no forecast has. With constraints, the user chooses one.
+fn idle_target<'a>(service: &Value, all: &'a [Value], drained: &[&Value]) -> Option<&'a str> {
+    let constraints = service["Spec"]["TaskTemplate"]["Placement"]["Constraints"].as_array();
+    let accepts_tasks = |node: &&Value| {
+        node["Status"]["State"] == "ready"
+            && node["Spec"]["Availability"] == "active"
+            && drained.iter().all(|other| other["ID"] != node["ID"])
+    };
+    let node = all.iter().find(accepts_tasks).filter(|_| is_idle(service) && constraints.is_none_or(Vec::is_empty))?;
+    node["ID"].as_str()
 }
 
 fn question(service: &str, bytes: Option<u64>, from: &str, to: &str) -> String {
@@ -69,7 +81,7 @@ pub(super) async fn run(
                 continue;
             }
             let service = services.iter().find(|service| service["Spec"]["Name"] == *name);
-            let to = service.and_then(|service| target(&forecast, service));
+            let to = service.and_then(|service| target(&forecast, service).or_else(|| idle_target(service, &all, nodes)));
             let Some(to) = to.and_then(|id| all.iter().find(|node| node["ID"] == id)) else { continue };
             let volumes: Vec<&str> = at_risk.get(&name).into_iter().flatten().map(String::as_str).collect();
             if !is_automatic {

@@ -19,6 +19,8 @@ use crate::terminal::confirm;
 /// Flag of all commands that drain nodes.
 pub const VOLUMES: &str = "--volumes string What to do if services would start elsewhere without the files of their volumes (ask, leave, move, refuse) (default ask)";
 
+const WAIT: &str = "stop and wait, because their volumes are on";
+
 /// Value of the flag.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Policy {
@@ -48,10 +50,27 @@ impl Policy {
 /// Services that lose their files, by the name of the node on which these are.
 pub type Left = BTreeMap<String, BTreeMap<String, BTreeSet<String>>>;
 
-/// Returns the services that would start elsewhere without their files if these nodes were drained. If the nodes will return, services
-/// wait for them.
-pub async fn services_at_risk(app: &App, nodes: &[&Value], will_return: bool) -> Result<Left, Failure> {
-    Ok(affected(app, nodes, will_return).await?.0)
+/// Describes the services whose files are only on these nodes, before the nodes are removed. Returns an empty text if there are none.
+pub async fn services_at_risk(app: &App, nodes: &[&Value]) -> Result<String, Failure> {
+    let (left, waiting) = affected(app, nodes, false).await?;
+    Ok(describe(&left) + &list(&waiting, WAIT))
+}
+
+/// True for a service that usually has no task, so that no forecast has it: it sleeps, is stopped, or is a scheduled job.
+pub(super) fn is_idle(service: &Value) -> bool {
+    service["Spec"]["Mode"]["Replicated"]["Replicas"] == 0 || service["Schedule"].is_object()
+}
+
+/// Returns the idle services with a volume on a node, each with the record of that volume. A current standby needs no move.
+fn idle_volumes<'a>(node: &str, records: &'a [SwarmVolume], services: &[Value]) -> Vec<(&'a String, &'a SwarmVolume)> {
+    let standbys = || services.iter().flat_map(|service| service["Standbys"].as_array().into_iter().flatten());
+    let has_standby = |name: &str| {
+        let mut current = standbys().filter(|standby| standby["State"] == "current" && standby["Error"].is_null());
+        current.any(|standby| standby["Volumes"].as_array().into_iter().flatten().any(|volume| volume == name))
+    };
+    let held = records.iter().filter(|record| record.node_id == node && !has_standby(&record.name));
+    let users = held.flat_map(|record| record.services.iter().map(move |name| (name, record)));
+    users.filter(|(name, _)| services.iter().any(|service| service["Spec"]["Name"] == **name && is_idle(service))).collect()
 }
 
 /// Returns the services at risk, and those that would wait for these nodes although their volumes can move.
@@ -82,14 +101,32 @@ async fn affected(app: &App, nodes: &[&Value], will_return: bool) -> Result<(Lef
         }
         waiting.insert(host, awaited_volumes(id, &tasks, &forecast, &names));
     }
+    if !will_return {
+        add_idle(app, nodes, &mut left, &mut waiting).await?;
+    }
     for found in [&mut left, &mut waiting] {
         found.retain(|_, services| !services.is_empty());
     }
     Ok((left, waiting))
 }
 
+/// Adds the idle services, which meet the same fate at their next start.
+async fn add_idle(app: &App, nodes: &[&Value], left: &mut Left, waiting: &mut Left) -> Result<(), Failure> {
+    // Docker has no records.
+    let Ok(records) = app.unversioned().get_as::<Vec<SwarmVolume>>("/skep/v1/swarm-volumes").await else { return Ok(()) };
+    let services: Vec<Value> = app.client().await?.get_as("/services").await?;
+    for node in nodes {
+        let host = node["Description"]["Hostname"].as_str().unwrap_or_default();
+        for (service, record) in idle_volumes(node["ID"].as_str().unwrap_or_default(), &records, &services) {
+            let found = if record.protected { &mut *waiting } else { &mut *left };
+            found.entry(host.to_owned()).or_default().entry(service.clone()).or_default().insert(record.name.clone());
+        }
+    }
+    Ok(())
+}
+
 /// Describes the services. Returns an empty text if there are none.
-pub fn describe(left: &Left) -> String {
+fn describe(left: &Left) -> String {
     list(left, "start on other nodes, but the files of their volumes stay on")
 }
 
@@ -131,7 +168,7 @@ pub async fn may_drain(app: &App, policy: Policy, nodes: &[&Value], will_return:
         }
     }
     if let Some(volume) = waiting.values().flat_map(BTreeMap::values).flatten().next() {
-        let services = list(&waiting, "stop and wait, because their volumes are on");
+        let services = list(&waiting, WAIT);
         warn(&format!("{services}To run them elsewhere: skep volume move {volume} NODE"));
     }
     if left.is_empty() {
