@@ -56,6 +56,11 @@ pub fn request(store: &Store, service: &Service, name: &str, mark: Option<Backup
         let item = state.items.entry(name).or_default();
         (item.due, item.failures, item.retry_at) = (item.due.or(Some(now)), 0, None);
     }
+    // The repeat of a first backup would displace this one, perhaps after the mistake against which it is made.
+    let scheduled = store.options(service.id).backup().and_then(|settings| settings.next(&state.zone, now));
+    if state.next.zip(scheduled).is_some_and(|(next, scheduled)| now < next.at && next.at < scheduled.at) {
+        state.next = scheduled;
+    }
     Ok(Requested::Due(Box::new(Service { backup: Some(state), ..service.clone() }), present))
 }
 

@@ -184,11 +184,14 @@ fn first_backup_of_a_task_that_has_just_started_is_repeated_once() {
     let mut protected = spec("db", &[]);
     protected.labels.insert(protect::ADDED.to_owned(), TO.to_owned());
     // The task runs from second 0.
-    for (first, expected) in [(2, &[2, 300][..]), (301, &[301])] {
+    for (first, manual, expected) in [(2, None, &[2, 300][..]), (301, None, &[301]), (2, Some(60), &[2, 60])] {
         let mut tables = Tables::new();
         tables.service(1, protected.clone(), first);
         let mut times = Vec::new();
         for now in first..HOUR {
+            if manual == Some(now) {
+                tables.waiting(None, now);
+            }
             tables.decide(now);
             times.extend(tables.nodes().first().map(|_| now));
             tables.complete(now);
