@@ -70,6 +70,15 @@ pub(crate) fn no_leader(q: Quorum, silent: &[String]) -> ControlError {
     ControlError::new(Code::Unknown, text).because(Reason::NoLeader)
 }
 
+/// The same on a manager that the others have removed. They do not answer it, but it must not start a second swarm with its old state.
+pub(crate) fn no_longer_manager() -> ControlError {
+    let text = format!(
+        "{NO_LEADER} The other managers have removed or demoted this one: use one of them. If 'skep node ls' there lacks this host, \
+         run 'skep swarm leave --force' here"
+    );
+    ControlError::new(Code::Unknown, text).because(Reason::NoLeader)
+}
+
 /// The disk of a manager accepts no writes, so the swarm cannot be changed.
 pub(crate) fn disk_failure(manager: &str, cause: &str) -> ControlError {
     let text = if cause.contains("No space left on device") {

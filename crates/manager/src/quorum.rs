@@ -41,6 +41,9 @@ pub(crate) fn remains_without(members: &[Member], node: NodeId) -> bool {
 impl Shared {
     /// The error for a call that needs a leader while there is none.
     pub(crate) fn no_leader(&self) -> ControlError {
+        if *self.raft.removed().borrow() {
+            return crate::error::no_longer_manager();
+        }
         let (quorum, store) = (self.quorum(), self.store());
         if let (true, Some(cause)) = (quorum.is_met(), self.disk_trouble()) {
             return disk_failure(&self.hostname(), &cause);

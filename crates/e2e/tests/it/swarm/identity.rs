@@ -48,6 +48,27 @@ fn host_that_joins_again_keeps_its_node_and_its_database() {
 }
 
 #[test]
+fn removed_manager_that_returns_is_not_told_to_start_a_swarm() {
+    let Some(bed) = hosts(NetworkKind::Private) else { return };
+    bed.sh("manager", "skep swarm init").ok();
+    join(&bed, "worker1", "manager");
+    join(&bed, "worker2", "manager");
+    bed.await_text("manager", "skep swarm status", "3 of 3 managers reachable");
+    bed.power_off("worker2");
+    bed.await_text("manager", "skep node inspect -f '{{.Status.State}}' worker2", "down");
+    bed.sh("manager", "skep host rm --lost --force worker2").ok();
+    bed.power_on("worker2");
+    let refusal = wait("the advice to leave", || {
+        let text = bed.sh("worker2", "skep node ls").err;
+        that(text.contains("run 'skep swarm leave --force' here"), &text).map(|()| text)
+    });
+    assert!(!refusal.contains("--force-new-cluster"), "{refusal}");
+    bed.sh("worker2", "skep swarm leave --force").ok();
+    join(&bed, "worker2", "manager");
+    bed.await_text("manager", "skep swarm status", "3 of 3 managers reachable");
+}
+
+#[test]
 fn copy_from_before_the_last_join_is_another_node() {
     let Some(bed) = database("worker") else { return };
     let (id, key) = (bed.node_id("worker1"), bed.host_key("worker1"));
