@@ -60,8 +60,9 @@ fn rows(all: &AllCopies, services: &[&Value], folds: bool) -> Vec<Value> {
                 .or_else(|| last_backup(volume, &id, services, &all.records))
                 .unwrap_or_default()
                 .into();
-            // The node knows only the service that stores the standby.
-            if let Some(record) = all.records.get(&volume.name).filter(|_record| volume.standby.is_some()) {
+            // The node knows only the service that stores the standby, and none that sleeps or is stopped.
+            let lacks_users = volume.standby.is_some() || (*files == Files::Current && volume.services.is_empty());
+            if let Some(record) = all.records.get(&volume.name).filter(|_| lacks_users) {
                 row["Services"] = record.services.join(", ").into();
             }
             row["Files"] = files.as_str().into();

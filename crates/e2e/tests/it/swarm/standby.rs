@@ -170,6 +170,8 @@ fn sleeping_service_keeps_its_standby_and_wakes_there() {
     };
     let _ = db.run("service update -d --scale 0..1 --scale-idle 1s db").ok();
     falls_asleep(first);
+    let listed = db.run("volume ls --swarm --filter name=b --format {{.Node}}|{{.Services}}").ok();
+    assert!(listed.contains(&format!("{first}|db")), "{listed}");
     let written = db.lines(first);
     db.await_copy(second, written);
     db.cut(first);
