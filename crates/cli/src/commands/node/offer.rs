@@ -29,13 +29,15 @@ fn target<'a>(forecast: &'a Forecast, service: &Value) -> Option<&'a str> {
 /// Returns a node for an idle service, which no forecast has. With constraints, the user chooses one.
 fn idle_target<'a>(service: &Value, all: &'a [Value], drained: &[&Value]) -> Option<&'a str> {
     let constraints = service["Spec"]["TaskTemplate"]["Placement"]["Constraints"].as_array();
+    if !is_idle(service) || constraints.is_some_and(|all| !all.is_empty()) {
+        return None;
+    }
     let accepts_tasks = |node: &&Value| {
         node["Status"]["State"] == "ready"
             && node["Spec"]["Availability"] == "active"
             && drained.iter().all(|other| other["ID"] != node["ID"])
     };
-    let node = all.iter().find(accepts_tasks).filter(|_| is_idle(service) && constraints.is_none_or(Vec::is_empty))?;
-    node["ID"].as_str()
+    all.iter().find(accepts_tasks)?["ID"].as_str()
 }
 
 fn question(service: &str, bytes: Option<u64>, from: &str, to: &str) -> String {

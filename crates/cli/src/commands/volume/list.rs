@@ -62,7 +62,7 @@ fn rows(all: &AllCopies, services: &[&Value], folds: bool) -> Vec<Value> {
                 .into();
             // The node knows only the service that stores the standby, and none that sleeps or is stopped.
             let lacks_users = volume.standby.is_some() || (*files == Files::Current && volume.services.is_empty());
-            if let Some(record) = all.records.get(&volume.name).filter(|_| lacks_users) {
+            if lacks_users && let Some(record) = all.records.get(&volume.name) {
                 row["Services"] = record.services.join(", ").into();
             }
             row["Files"] = files.as_str().into();
