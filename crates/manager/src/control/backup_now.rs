@@ -24,6 +24,10 @@ pub(super) async fn answer(
         return Err(invalid(format!("back up {volume}: a scheduled backup takes its settings from labels: send no fields")));
     }
     let decide = |store: &Store| -> Result<_, DecisionError> {
+        if skep_plan::recovery::is_rehearsal(store) {
+            let cause = "this swarm is a rehearsal, or its recovery has not ended, so it makes no backups";
+            return Err(invalid(format!("back up {volume}: {cause}: see skep swarm status")).into());
+        }
         let (service, _) = scheduled(store, volume, "--to")?;
         let now = shared.clock.now();
         let mut answer = BackupAnswer::default();

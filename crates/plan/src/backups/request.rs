@@ -73,9 +73,6 @@ fn attempt_of(state: &BackupSchedule, name: &str) -> Option<skep_types::MoveId> 
 /// Returns the files of a backup, unless the user would wait for them without an end.
 fn available(store: &Store, service: &Service, name: &str) -> Result<Source, String> {
     let owner = &service.spec.name;
-    if crate::recovery::is_rehearsal(store) {
-        return Err("this swarm is a rehearsal: skep recover --replace ends that".to_owned());
-    }
     let source = store.options(service.id).backup().and_then(|settings| sources(store, service, settings).remove(name));
     let source =
         source.ok_or_else(|| format!("the backups of {owner} no longer contain it: name a target with --to and --key"))?;
