@@ -26,6 +26,7 @@ pub(super) async fn dry_run(app: &App, matches: &Matches) -> Result<u8, Failure>
     // On macOS and Windows, the report needs no package.
     let program = ServerBinary::chosen(matches).await?;
     let members = Members::load(app).await?;
+    matches.args().iter().try_for_each(|name| member::find(&members.nodes, name).map(drop))?;
     let chosen = select(&members.nodes, matches.args(), program.as_ref().map(|program| program.machine));
     // The hosts and the changes matter also if the upgrade cannot begin yet.
     if let Some(listed) = chosen.as_ref().ok().or(matches.args().is_empty().then_some(&members.nodes)) {
