@@ -46,9 +46,11 @@ pub async fn diff(app: &App, matches: &Matches) -> Result<u8, Failure> {
 async fn planned_warnings(app: &App, stack: &Stack, lookups: &Lookups, keep: Vec<String>) -> Vec<String> {
     let (mut body, _) = lookups.request(app, stack);
     body.keep = keep;
-    let Ok(managed) = ManagedDeploy::of(app, &stack.name).await else { return Vec::new() };
-    // Docker has no plans.
-    let Ok(plan) = managed.plan(&body).await else { return Vec::new() };
+    let plan = match async { ManagedDeploy::of(app, &stack.name).await?.plan_if_possible(&body).await }.await {
+        Ok(Some(plan)) => plan,
+        Ok(None) => return Vec::new(),
+        Err(e) => return vec![format!("WARNING: the managers have not accepted these changes in a trial: {}", e.message)],
+    };
     let separation = |service: &PlannedService| match service.waits {
         0 => format!("{} would start on another node, without its files", service.name),
         _ => format!("{} would be {}", service.name, service.reason),

@@ -103,14 +103,22 @@ impl<'a> ManagedDeploy<'a> {
 
     /// Returns the changes that lead to a goal.
     pub(crate) async fn plan(&self, body: &StackBody) -> Result<PlanView, Failure> {
-        match self.request("POST", "plan", Some(&json!(body))).await {
-            Ok(answer) => self.parse(answer),
-            Err(ClientError::Refused { reason: Some(Reason::NoSuchCall), .. }) => Err(Failure::new(format!(
+        match self.plan_if_possible(body).await {
+            Ok(Some(plan)) => Ok(plan),
+            Ok(None) => Err(Failure::new(format!(
                 "plan stack {}: this daemon is Docker, or an earlier release of Skep: use a manager with Skep {}, or the client of that daemon",
                 self.stack,
                 env!("CARGO_PKG_VERSION")
             ))),
-            Err(error) => Err(Failure::new(format!("Nothing was changed: {}", Failure::from(error).message))),
+            Err(error) => Err(Failure::new(format!("Nothing was changed: {}", error.message))),
+        }
+    }
+
+    /// Returns `None` for Docker and earlier releases.
+    pub(super) async fn plan_if_possible(&self, body: &StackBody) -> Result<Option<PlanView>, Failure> {
+        match self.request("POST", "plan", Some(&json!(body))).await {
+            Err(ClientError::Refused { reason: Some(Reason::NoSuchCall), .. }) => Ok(None),
+            answer => self.parse(answer?).map(Some),
         }
     }
 
