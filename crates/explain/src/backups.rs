@@ -15,7 +15,7 @@ fn items(service: &Value) -> impl Iterator<Item = (&String, &Value)> {
 /// True if a user has stopped a service whose backups need its container.
 fn rests(service: &Value) -> bool {
     service.pointer("/Spec/Mode/Replicated/Replicas").is_some_and(|replicas| *replicas == 0)
-        && service["Scale"]["Asleep"] != true
+        && !crate::is_asleep(service)
         && service["Spec"]["Labels"][DUMP].as_str().is_some_and(|command| !command.trim().is_empty())
 }
 

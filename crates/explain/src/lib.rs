@@ -36,7 +36,7 @@ pub use scale::scale_changes;
 pub use schedule::{is_idle, is_paused, next_run, requested_run};
 pub use standby::without_standby;
 pub use volume_warnings::volume_warnings;
-pub use volumes::{awaited_volumes, has_own_volume, left_volumes, local_volumes, tied_volumes};
+pub use volumes::{awaited_volumes, has_own_volume, idle_volumes, left_volumes, local_volumes, tied_volumes};
 
 /// Start of the warning in `/info` about a full disk.
 pub const FULL_DISK: &str = "WARNING: The disk of ";
@@ -137,6 +137,12 @@ pub fn lost_workers(nodes: &[Value]) -> Option<String> {
 #[must_use]
 pub fn is_job(spec: &Value) -> bool {
     ["ReplicatedJob", "GlobalJob"].iter().any(|job| spec["Mode"].get(job).is_some())
+}
+
+/// True while a service has no tasks because it has no work. The next client starts it.
+#[must_use]
+pub fn is_asleep(service: &Value) -> bool {
+    service["Scale"]["Asleep"] == true
 }
 
 /// True if the restart policy in a service's spec does not replace a task that has succeeded.

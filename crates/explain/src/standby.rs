@@ -7,7 +7,7 @@ use skep_options::standby::COPIES;
 use skep_units::date::{Moment, parse, split};
 
 use crate::scale::clock;
-use crate::{Names, listed, local_volumes, text};
+use crate::{Names, is_asleep, listed, local_volumes, text};
 
 /// Time for which a failover is described, in nanoseconds: a week.
 const RECENT: Moment = 7 * 86_400_000_000_000;
@@ -23,10 +23,6 @@ fn slots(service: &Value) -> impl Iterator<Item = u64> {
     let is_requested = service["Spec"]["Labels"][COPIES].as_str().is_some_and(|copies| copies.trim() == "2");
     let replicas = service["Spec"]["Mode"]["Replicated"]["Replicas"].as_u64().unwrap_or(1);
     1..=if is_requested { replicas.max(is_asleep(service).into()) } else { 0 }
-}
-
-fn is_asleep(service: &Value) -> bool {
-    service["Scale"]["Asleep"] == true
 }
 
 /// True if a standby reports an error.

@@ -223,6 +223,17 @@ pub fn tied_volumes(
     tied
 }
 
+/// Returns the services without a task on a drained node whose next tasks would wait for its volumes, or else those that would start
+/// without them, like [`left_volumes`].
+#[must_use]
+pub fn idle_volumes(forecast: &Forecast, waits: bool, names: &Names) -> BTreeMap<String, BTreeSet<String>> {
+    let mut found: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for row in forecast.idle.iter().filter(|row| row.needs_files == waits && !row.fails_over) {
+        found.entry(names.service(row.service_id()).to_owned()).or_default().extend(row.volumes.iter().cloned());
+    }
+    found
+}
+
 /// True if a row of a forecast has the service and the node of a task.
 fn concerns(row: &TaskEffect, task: &Value) -> bool {
     task["ServiceID"] == row.service_id() && row.from.as_deref() == task["NodeID"].as_str()

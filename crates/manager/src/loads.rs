@@ -117,7 +117,7 @@ impl Loads {
         let requested: Vec<ServiceId> = report.services.iter().filter(|id| store.service(**id).is_some()).copied().collect();
         requested.iter().for_each(|id| all.put_requested(*id, now));
         let owners = report.ports.iter().filter_map(|port| store.port_owner(Protocol::Tcp, *port)).chain(requested);
-        let is_asleep = |id: &ServiceId| store.service(*id).is_some_and(|s| s.scale.as_ref().is_some_and(|s| s.is_asleep));
+        let is_asleep = |id: &ServiceId| store.service(*id).is_some_and(|service| service.is_asleep());
         let woken = owners.filter(is_asleep).collect();
         for (task, load) in report.received(now).filter(|(task, _)| runs(store, *task, None)) {
             if all.task_count() < MAX_KEPT || all.get(task).is_some() || is_scaled(store, task) {

@@ -63,6 +63,9 @@ pub struct Forecast {
     pub stops: Vec<StoppedTask>,
     /// Tasks that find no node.
     pub waits: Vec<TaskEffect>,
+    /// For a drain: slots that have files on the node, but no task, such as those of sleeping services and of scheduled jobs.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub idle: Vec<TaskEffect>,
 }
 
 /// A task that starts or waits.

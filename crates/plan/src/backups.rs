@@ -165,7 +165,7 @@ fn is_stopped(service: &Service) -> bool {
 /// True if a user has stopped a service whose backups need its container. Nothing is wrong with them until it runs again.
 fn rests(store: &Store, service: &Service) -> bool {
     is_stopped(service)
-        && !service.scale.as_ref().is_some_and(|scale| scale.is_asleep)
+        && !service.is_asleep()
         && store.options(service.id).backup().is_some_and(|settings| settings.dump.is_some())
 }
 

@@ -51,8 +51,12 @@ pub fn revise(store: &Store, settings: Option<&Scale>, old: Option<&Service>, se
     // The number of a service that was already scaled by its load.
     let current = old.filter(|old| old.scale.is_some() && !is_watched(old)).map(|old| old.spec.mode.replicas());
     // A sleeping service has the number 0 already, so only the label shows that a user stops it.
-    let was_asleep = old.and_then(|old| old.scale.as_ref()).is_some_and(|scale| scale.is_asleep)
-        && !service.spec.labels.contains_key(STOPPED_LABEL);
+    let stopped = service.spec.labels.get(STOPPED_LABEL);
+    let was_asleep = old.is_some_and(Service::is_asleep) && stopped.is_none();
+    if requested > 0 || stopped.is_some_and(|number| number == "0") {
+        // `stack start` has nothing to restore, and a later update must not stop the service in its sleep.
+        service.spec.labels.remove(STOPPED_LABEL);
+    }
     let may_sleep = settings.is_some_and(|settings| settings.idle.is_some() && !settings.is_watching);
     let number = match (current, settings) {
         // Without tasks, clients submit the present number, 0, with other changes.

@@ -175,6 +175,12 @@ impl Service {
         self.job.as_ref().map(|j| j.iteration)
     }
 
+    /// True while the service has no tasks because it has no work. The next client starts it.
+    #[must_use]
+    pub fn is_asleep(&self) -> bool {
+        self.scale.as_ref().is_some_and(|scale| scale.is_asleep)
+    }
+
     /// Returns the desired state of active tasks: `running`, or `complete` for jobs.
     #[must_use]
     pub fn desired_state(&self) -> TaskState {

@@ -17,7 +17,8 @@ pub const STACKS_FORMAT: u32 = 17;
 pub const KEY_LABEL: &str = "com.skep.stack.key";
 /// Label of a secret or config with the digest of its content.
 pub const DIGEST_LABEL: &str = "com.skep.stack.digest";
-/// Label of a service that `stack stop` has stopped, with its number of replicas.
+/// Label of a service that `stack stop` has stopped, with its number of replicas. With 0, it only ends the sleep of a service, and the
+/// managers remove it.
 pub const STOPPED_LABEL: &str = "com.skep.stopped";
 /// Label of a volume that an image declares, with its path.
 pub const IMAGE_VOLUME_LABEL: &str = "com.skep.image-volume";

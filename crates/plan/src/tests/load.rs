@@ -5,6 +5,7 @@ use skep_options::{ServiceOptions, hosts};
 use skep_types::load::{SourceReading, TaskLoad};
 use skep_types::scale::{ScaleNote, ScaleStatus};
 use skep_types::spec::Mount;
+use skep_types::stack::STOPPED_LABEL;
 
 use super::*;
 use crate::scale::revise;
@@ -209,17 +210,24 @@ fn service_without_work_sleeps_until_a_client_connects() {
     w.pass(600);
     assert_eq!((w.number(), w.scale().is_asleep), (0, false));
 
-    // The same while it sleeps, as `stack stop` does it.
-    w.submit(sleeping(1, "6m"), false);
-    quiet(&mut w, 0, 600);
-    assert!(w.scale().is_asleep);
-    let mut stopped = sleeping(0, "6m");
-    stopped.labels.insert(skep_types::stack::STOPPED_LABEL.to_owned(), "1".to_owned());
-    w.submit(stopped, false);
-    w.readings.put_connected(8080, w.now);
-    w.dirty.loads.insert(S);
-    w.settle();
-    assert_eq!((w.number(), w.scale().is_asleep), (0, false));
+    // The same while it sleeps, as `stack stop` and `service scale` do it.
+    let labelled = |replicas, number: &str| {
+        let mut spec = sleeping(replicas, "6m");
+        spec.labels.insert(STOPPED_LABEL.to_owned(), number.to_owned());
+        spec
+    };
+    let has_label = |w: &Testbed| w.store.service(S).unwrap().spec.labels.contains_key(STOPPED_LABEL);
+    for (number, can_start) in [("1", true), ("0", false)] {
+        // Docker's client keeps the label when it scales a stopped service.
+        w.submit(labelled(1, "1"), false);
+        quiet(&mut w, 0, 600);
+        assert!(w.scale().is_asleep && !has_label(&w));
+        w.submit(labelled(0, number), false);
+        w.readings.put_connected(8080, w.now);
+        w.dirty.loads.insert(S);
+        w.settle();
+        assert_eq!((w.number(), w.scale().is_asleep, has_label(&w)), (0, false, can_start));
+    }
 }
 
 #[test]

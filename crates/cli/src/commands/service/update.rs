@@ -175,21 +175,23 @@ pub(super) async fn scale(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let mut scaled = Vec::new();
     for (name, n) in desired {
         let done = async {
-            let mut service = find(client, name).await?;
+            let service = find(client, name).await?;
             let mut spec = service["Spec"].clone();
             set_scale(&mut spec, n)?;
-            if n == 0 && service["Scale"]["Asleep"] == true {
-                // It has this number already. The label of `stack stop` ends its sleep, and is not needed afterwards.
-                let mut stopped = spec.clone();
-                stopped["Labels"][skep_types::stack::STOPPED_LABEL] = json!("1");
-                send(client, &service, &stopped, &[], &[]).await?;
-                service = find(client, name).await?;
+            if n == 0 && skep_explain::is_asleep(&service) {
+                // It has this number already.
+                spec["Labels"][skep_types::stack::STOPPED_LABEL] = json!("0");
             }
-            send(client, &service, &spec, &[], &[]).await
+            send(client, &service, &spec, &[], &[]).await?;
+            // Autoscaling may keep its own number.
+            let stored = if service["Scale"].is_object() { find(client, name).await?["Spec"].take() } else { spec };
+            Ok::<_, Failure>(stored["Mode"]["Replicated"]["Replicas"].as_u64().unwrap_or(n))
         };
         match done.await {
-            Ok(()) => {
-                print(&format!("{name} scaled to {n}\n"))?;
+            Ok(number) => {
+                let result =
+                    if number == n { format!("scaled to {n}") } else { format!("has {number} replicas instead of {n}") };
+                print(&format!("{name} {result}\n"))?;
                 scaled.push(name);
             }
             Err(e) => failed.push(Failure::new(format!("{name}: {}", e.message))),

@@ -35,7 +35,7 @@ fn stopped(service: &Value) -> Option<Value> {
     let replicas = spec["Mode"]["Replicated"]["Replicas"].as_u64();
     if let Some(replicas) = replicas {
         // Members of a group follow their main service.
-        if replicas == 0 && service["Scale"]["Asleep"] != true || spec["Labels"][GROUP].is_string() {
+        if replicas == 0 && !skep_explain::is_asleep(service) || spec["Labels"][GROUP].is_string() {
             return None;
         }
         spec["Mode"]["Replicated"]["Replicas"] = json!(0);

@@ -104,8 +104,7 @@ impl<'a> Warnings<'a> {
     fn check_tasks(&self, route: &HostPath) -> Result<(), String> {
         let is_route = |name: &HostPath| name.path.trim_end_matches('/') == route.path.trim_end_matches('/');
         let Some((_, auth)) = self.shared.of_host(&route.host).iter().find(|(name, _)| is_route(name)) else { return Ok(()) };
-        let is_asleep = auth.scale.as_ref().is_some_and(|scale| scale.is_asleep);
-        if is_asleep || self.store.tasks_of_service(auth.id).any(|task| super::accepts_requests(task)) {
+        if auth.is_asleep() || self.store.tasks_of_service(auth.id).any(|task| super::accepts_requests(task)) {
             return Ok(());
         }
         Err(format!("service {0} has no running task: see skep why {0}", auth.spec.name))
