@@ -15,6 +15,17 @@ pub fn typed<T: DeserializeOwned>(what: &str, response: Value) -> Result<T, Fail
     Ok(convert(what, response)?)
 }
 
+/// Returns `None` for a route that the daemon lacks, as Docker does. Any other failure remains one.
+///
+/// # Errors
+/// That of `result`.
+pub fn optional<T>(result: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
+    match result {
+        Err(ClientError::Refused { status: 404, .. }) => Ok(None),
+        result => result.map(Some),
+    }
+}
+
 fn convert<T: DeserializeOwned>(what: &str, response: Value) -> Result<T, ClientError> {
     serde_json::from_value(response).map_err(|e| ClientError::Unexpected { what: what.to_owned(), cause: e.to_string() })
 }

@@ -99,7 +99,6 @@ fn not_restarted(service: &Value, tasks: &[Value], nodes: &[Value], names: &Name
     let continues = |t: &&Value| is_active(t) || text(t, "/DesiredState") == "ready";
     let live: BTreeSet<_> = tasks.iter().filter(continues).map(slot).collect();
     // Tasks of a global service are not restarted on nodes that accept no tasks, whatever the restart policy.
-    let accepts_tasks = |n: &&Value| text(n, "/Status/State") == "ready" && text(n, "/Spec/Availability") == "active";
     let available: BTreeSet<&str> = nodes.iter().filter(accepts_tasks).map(|n| text(n, "/ID")).collect();
     let may_run = |t: &Value| t["Slot"].as_u64().unwrap_or(0) > 0 || available.contains(text(t, "/NodeID"));
     let policy = &service["Spec"]["TaskTemplate"]["RestartPolicy"];
@@ -181,10 +180,13 @@ fn describe_update(update: &Value) -> Option<String> {
     })
 }
 
+fn accepts_tasks(node: &&Value) -> bool {
+    text(node, "/Status/State") == "ready" && text(node, "/Spec/Availability") == "active"
+}
+
 /// Returns the node on which all tasks of a replicated service run although others also accept tasks. This happens when nodes
 /// return after a failure, because running tasks stay where they are.
 fn only_node<'a>(service: &Value, running: &[&'a Value], nodes: &[Value]) -> Option<&'a str> {
-    let accepts_tasks = |n: &&Value| text(n, "/Status/State") == "ready" && text(n, "/Spec/Availability") == "active";
     let node = text(running.first()?, "/NodeID");
     let is_free =
         service.pointer("/Spec/TaskTemplate/Placement/Constraints").and_then(Value::as_array).is_none_or(Vec::is_empty);

@@ -1,13 +1,13 @@
 //! Forecasts: simulates a change on a copy of the tables. Nothing is written.
 
 use skep_options::DRAIN;
-use skep_plan::Baseline;
+use skep_plan::{Baseline, idle_slots};
 use skep_state::{Op, Store, Transaction};
 use skep_types::Time;
 use skep_types::control::{Code, ControlError};
 use skep_types::forecast::{ForecastRequest, ServiceChange, TaskForecast};
 use skep_types::object::{Node, NodeState};
-use skep_types::spec::{ServiceMode, ServiceSpec};
+use skep_types::spec::{Availability, ServiceMode, ServiceSpec};
 
 use crate::Manager;
 use crate::control::{add_service, find_node, find_service, node_removal, replace_spec};
@@ -37,7 +37,14 @@ impl Manager {
         let work = move || {
             let ids = &mut || clock.new_id();
             let unchanged = Baseline::new(&store, now, ids);
-            changes.iter().map(|change| unchanged.forecast(change, now, ids)).collect::<Result<Vec<_>, _>>()
+            let effects = |change: &Vec<Op>| {
+                let idle = match &change[..] {
+                    [Op::PutNode(node)] if node.spec.availability == Availability::Drain => idle_slots(&store, node),
+                    _ => Vec::new(),
+                };
+                unchanged.forecast(change, now, ids).map(|effects| [effects, idle].concat())
+            };
+            changes.iter().map(effects).collect::<Result<Vec<_>, _>>()
         };
         let done = tokio::task::spawn_blocking(work).await;
         let effects = done.map_err(|e| rpc(Code::Internal, format!("simulate the change: {e}")))?;

@@ -4,6 +4,8 @@
 //! The simulation assumes that all tasks start and keep running, and that no node fails. Time passes from one deadline to the next, so
 //! an update that takes hours is simulated within milliseconds.
 
+mod idle;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -17,6 +19,7 @@ use skep_types::volume_record::Remedy;
 use skep_types::{NodeId, ServiceId, TaskId, Time};
 
 use crate::{Dirty, Due, placement, plan, standby, volume};
+pub use idle::idle_slots;
 
 /// Simulated time. Nearly all updates are shorter. For longer ones, the forecast shows the beginning.
 const MAX_TIME: Duration = Duration::from_secs(12 * 3600);

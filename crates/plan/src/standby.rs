@@ -156,10 +156,15 @@ pub fn primary_state(store: &Store, standby: &Standby, now: Time) -> PrimaryStat
 
 /// True if a standby takes over from a primary that is ready.
 pub(crate) fn hands_over(store: &Store, standby: &Standby) -> bool {
+    store.node(standby.primary).is_some_and(|primary| takes_over_from(store, standby, primary))
+}
+
+/// The same for a state of the primary that need not be in the tables.
+pub(crate) fn takes_over_from(store: &Store, standby: &Standby, primary: &Node) -> bool {
     let service = store.with_standbys().find(|service| service.standbys.contains(standby));
     let can_run = service.is_some_and(|service| can_take_over(store, service, standby));
     let is_working = standby.step != StandbyStep::Outdated && standby.error.is_none();
-    can_run && is_working && store.node(standby.primary).is_some_and(|primary| is_leaving(store, standby, primary))
+    can_run && is_working && is_leaving(store, standby, primary)
 }
 
 /// True if a node could run the next task of a service now.
@@ -170,7 +175,7 @@ pub fn could_run(store: &Store, service: &Service, node: &Node) -> bool {
 
 /// True for the slot that the next client of a sleeping service starts. Its files must be ready by then.
 fn sleeps(service: &Service, slot: u64) -> bool {
-    slot == 1 && service.scale.as_ref().is_some_and(|scale| scale.is_asleep)
+    slot == 1 && service.is_asleep()
 }
 
 /// True if the slot of a standby needs a node, and could run on the one with the copy.

@@ -81,6 +81,8 @@ pub enum ForecastOutcome {
     Stops,
     /// It waits, because no node can run it. The text names the nodes and what they lack.
     Waits(String),
+    /// The slot has no task on the drained node, only the files of these volumes.
+    Idle(Vec<String>),
 }
 
 /// The effect of a change on one slot of a service.
@@ -90,7 +92,7 @@ pub struct TaskForecast {
     pub service: ServiceId,
     /// Number of the slot. 0 for global services.
     pub slot: u64,
-    /// Current node of the task. `None` if the slot has no task, or if it waits.
+    /// Current node of the task, or of the files of an idle slot. `None` if the slot has no task, or if it waits.
     pub from: Option<NodeId>,
     /// Result of the change.
     pub outcome: ForecastOutcome,

@@ -1135,6 +1135,9 @@ function count(n, noun, plural = `${noun}s`) {
 function short(id) {
 	return id.replace(/^sha256:/, "").slice(0, 12);
 }
+function withoutId(name) {
+	return name.replace(/\.[0-9a-z]{25}$/, "");
+}
 // node_modules/preact/jsx-runtime/dist/jsxRuntime.mjs
 var f = Symbol.for("pv");
 var o = 0;
@@ -2940,7 +2943,7 @@ function words$1({ Type, Action }, a) {
 		case "task fail":
 		case "task reject": return [
 			"failed",
-			`${a["name"]?.replace(/\.[0-9a-z]{25}$/, "")} failed${a["node"] ? ` on ${a["node"]}` : ""}: ${error}`,
+			`${withoutId(a["name"] ?? "")} failed${a["node"] ? ` on ${a["node"]}` : ""}: ${error}`,
 			""
 		];
 		case "volume backup_fail": return [
@@ -5150,4 +5153,4 @@ listen();
 followLinks();
 var root = document.getElementById("app");
 if (root) J(a(Page, {}), root);
-export { standbyState as $, store as $t, useFailures as A, confirmAction as At, entryProblems as B, count as Bt, skep as C, _ as Cn, problems as Ct, concerns as D, $ as Dn, useStore as Dt, __vitePreload as E, y as En, nextFrame as Et, useVolumes as F, copyText as Ft, Traits as G, short as Gt, isError as H, moment as Ht, hostHref as I, Ago as It, useServices as J, get as Jt, nodeName as K, ApiError as Kt, isOnlyPlain as L, useNow as Lt, matches as M, openDialog as Mt, parseFilter as N, toast as Nt, happening as O, useThrottled as Ot, useProtection as P, Copy as Pt, hasEnded as Q, mayChange as Qt, useHosts as R, a as Rt, quote as S, F as Sn, onlyNode as St, shell as T, s as Tn, serviceProblem as Tt, ListedTraits as U, percent as Ut, hostOf as V, duration as Vt, PreviewNote as W, seconds as Wt, backupState as X, stream as Xt, PREVIEW as Y, lineSocket as Yt, checkState as Z, isAdmin as Zt, applyAvailability as _, href as _n, refresh as _t, restartService as a, kindOf as an, isPaused as at, Preview as b, useKeys as bn, Mark as bt, updateImage as c, taskName as cn, labelUsers as ct, differences as d, now as dn, scaleTargets as dt, SEVERITY as en, step as et, facts as f, again as fn, at as ft, TEXTS as g, go as gn, withLabel as gt, networkName as h, withNodeNames as hn, shortImage as ht, removeService as i, isOfEarlierRun as in, PAUSE as it, compare as j, first as jt, useApplications as k, Confirm as kt, change as l, trouble as ln, nextRun as lt, NAMES$1 as m, shortError as mn, restarted as mt, Title as n, bad as nn, HostLink as nt, rollBack as o, sinceOf as on, isWatching as ot, Changes as p, plainError as pn, image as pt, useService as q, call as qt, canScale as r, ended as rn, MAINTENANCE as rt, scaleService as s, slotOf as sn, label as st, Facts as t, WORDS as tn, volumeTitle as tt, inspect as u, wanted as un, scaleRange as ut, removeNode as v, param as vn, usePolled as vt, openTerminal as w, d as wn, reachProblem as wt, docker as x, A as xn, FirstService as xt, setAvailability as y, setParams as yn, Problems as yt, byAddress as z, bytes as zt };
+export { standbyState as $, mayChange as $t, useFailures as A, confirmAction as At, entryProblems as B, count as Bt, skep as C, F as Cn, problems as Ct, concerns as D, y as Dn, useStore as Dt, __vitePreload as E, s as En, nextFrame as Et, useVolumes as F, copyText as Ft, Traits as G, short as Gt, isError as H, moment as Ht, hostHref as I, Ago as It, useServices as J, call as Jt, nodeName as K, withoutId as Kt, isOnlyPlain as L, useNow as Lt, matches as M, openDialog as Mt, parseFilter as N, toast as Nt, happening as O, $ as On, useThrottled as Ot, useProtection as P, Copy as Pt, hasEnded as Q, isAdmin as Qt, useHosts as R, a as Rt, quote as S, A as Sn, onlyNode as St, shell as T, d as Tn, serviceProblem as Tt, ListedTraits as U, percent as Ut, hostOf as V, duration as Vt, PreviewNote as W, seconds as Wt, backupState as X, lineSocket as Xt, PREVIEW as Y, get as Yt, checkState as Z, stream as Zt, applyAvailability as _, go as _n, refresh as _t, restartService as a, isOfEarlierRun as an, isPaused as at, Preview as b, setParams as bn, Mark as bt, updateImage as c, slotOf as cn, labelUsers as ct, differences as d, wanted as dn, scaleTargets as dt, store as en, step as et, facts as f, now as fn, at as ft, TEXTS as g, withNodeNames as gn, withLabel as gt, networkName as h, shortError as hn, shortImage as ht, removeService as i, ended as in, PAUSE as it, compare as j, first as jt, useApplications as k, Confirm as kt, change as l, taskName as ln, nextRun as lt, NAMES$1 as m, plainError as mn, restarted as mt, Title as n, WORDS as nn, HostLink as nt, rollBack as o, kindOf as on, isWatching as ot, Changes as p, again as pn, image as pt, useService as q, ApiError as qt, canScale as r, bad as rn, MAINTENANCE as rt, scaleService as s, sinceOf as sn, label as st, Facts as t, SEVERITY as tn, volumeTitle as tt, inspect as u, trouble as un, scaleRange as ut, removeNode as v, href as vn, usePolled as vt, openTerminal as w, _ as wn, reachProblem as wt, docker as x, useKeys as xn, FirstService as xt, setAvailability as y, param as yn, Problems as yt, byAddress as z, bytes as zt };

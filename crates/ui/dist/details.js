@@ -1,4 +1,4 @@
-import { $ as standbyState, $t as store, A as useFailures, At as confirmAction, B as entryProblems, Bt as count, C as skep, Cn as _, Ct as problems, D as concerns, Dn as $, Dt as useStore, E as __vitePreload, En as y, Et as nextFrame, F as useVolumes, Ft as copyText, G as Traits, Gt as short, H as isError, Ht as moment$1, I as hostHref, It as Ago, J as useServices, Jt as get, K as nodeName, Kt as ApiError, L as isOnlyPlain, Lt as useNow, M as matches, Mt as openDialog, N as parseFilter, Nt as toast, O as happening, Ot as useThrottled, P as useProtection, Pt as Copy, Q as hasEnded, Qt as mayChange, R as useHosts, Rt as a, S as quote, Sn as F, St as onlyNode, T as shell, Tn as s, Tt as serviceProblem, U as ListedTraits, Ut as percent, V as hostOf, Vt as duration, W as PreviewNote, Wt as seconds, X as backupState, Xt as stream, Y as PREVIEW, Yt as lineSocket, Z as checkState, Zt as isAdmin, _ as applyAvailability, _n as href, _t as refresh, a as restartService, an as kindOf$1, at as isPaused, b as Preview, bn as useKeys, bt as Mark, c as updateImage, cn as taskName, ct as labelUsers, d as differences, dn as now, dt as scaleTargets, en as SEVERITY, et as step$1, f as facts, fn as again, ft as at, g as TEXTS, gn as go, gt as withLabel, h as networkName, hn as withNodeNames, ht as shortImage, i as removeService, in as isOfEarlierRun, it as PAUSE, j as compare, jt as first, k as useApplications, kt as Confirm, l as change$1, ln as trouble, lt as nextRun, m as NAMES$1, mn as shortError, mt as restarted, n as Title, nn as bad, nt as HostLink, o as rollBack, on as sinceOf, ot as isWatching, p as Changes, pn as plainError, pt as image, q as useService, qt as call, r as canScale, rn as ended, rt as MAINTENANCE, s as scaleService, sn as slotOf, st as label, t as Facts$1, tn as WORDS$3, tt as volumeTitle, u as inspect, un as wanted, ut as scaleRange, v as removeNode, vn as param, vt as usePolled, w as openTerminal, wn as d, wt as reachProblem, x as docker, xn as A, xt as FirstService, y as setAvailability, yn as setParams, yt as Problems$1, z as byAddress, zt as bytes } from "./app.js";
+import { $ as standbyState, $t as mayChange, A as useFailures, At as confirmAction, B as entryProblems, Bt as count, C as skep, Cn as F, Ct as problems, D as concerns, Dn as y, Dt as useStore, E as __vitePreload, En as s, Et as nextFrame, F as useVolumes, Ft as copyText, G as Traits, Gt as short, H as isError, Ht as moment$1, I as hostHref, It as Ago, J as useServices, Jt as call, K as nodeName, Kt as withoutId, L as isOnlyPlain, Lt as useNow, M as matches, Mt as openDialog, N as parseFilter, Nt as toast, O as happening, On as $, Ot as useThrottled, P as useProtection, Pt as Copy, Q as hasEnded, Qt as isAdmin, R as useHosts, Rt as a, S as quote, Sn as A, St as onlyNode, T as shell, Tn as d, Tt as serviceProblem, U as ListedTraits, Ut as percent, V as hostOf, Vt as duration, W as PreviewNote, Wt as seconds, X as backupState, Xt as lineSocket, Y as PREVIEW, Yt as get, Z as checkState, Zt as stream, _ as applyAvailability, _n as go, _t as refresh, a as restartService, an as isOfEarlierRun, at as isPaused, b as Preview, bn as setParams, bt as Mark, c as updateImage, cn as slotOf, ct as labelUsers, d as differences, dn as wanted, dt as scaleTargets, en as store, et as step$1, f as facts, fn as now, ft as at, g as TEXTS, gn as withNodeNames, gt as withLabel, h as networkName, hn as shortError, ht as shortImage, i as removeService, in as ended, it as PAUSE, j as compare, jt as first, k as useApplications, kt as Confirm, l as change$1, ln as taskName, lt as nextRun, m as NAMES$1, mn as plainError, mt as restarted, n as Title, nn as WORDS$3, nt as HostLink, o as rollBack, on as kindOf$1, ot as isWatching, p as Changes, pn as again, pt as image, q as useService, qt as ApiError, r as canScale, rn as bad, rt as MAINTENANCE, s as scaleService, sn as sinceOf, st as label, t as Facts$1, tn as SEVERITY, tt as volumeTitle, u as inspect, un as trouble, ut as scaleRange, v as removeNode, vn as href, vt as usePolled, w as openTerminal, wn as _, wt as reachProblem, x as docker, xn as useKeys, xt as FirstService, y as setAvailability, yn as param, yt as Problems$1, z as byAddress, zt as bytes } from "./app.js";
 // \0rolldown/runtime.js
 var __defProp = Object.defineProperty;
 var __exportAll = (all, flags) => {
@@ -4365,7 +4365,7 @@ function read(raw) {
 	const a = raw.Actor?.Attributes ?? {};
 	const service = a["com.docker.swarm.service.name"];
 	const name = a["com.docker.swarm.task.name"] ?? a.name ?? short(raw.Actor?.ID ?? "");
-	const shown = service ? name.replace(/\.[a-z0-9]{25}$/, "") : name;
+	const shown = service ? withoutId(name) : name;
 	const detail = Object.entries(a).filter(([k]) => k !== "name" && !k.startsWith("com.docker.")).map(([k, v]) => `${k}=${v}`).join("  ");
 	const isFailure = /^(oom|kill|health_status: unhealthy)$/.test(raw.Action) || /^(exec_)?die$/.test(raw.Action) && a.exitCode !== "0";
 	counter += 1;
@@ -5587,12 +5587,12 @@ var CONTAINERS = [
 	}
 ];
 function Name({ container }) {
-	const [, name = "", task = ""] = /^(.*?)(\.[a-z0-9]{25})?$/.exec(nameOf(container)) ?? [];
+	const name = withoutId(nameOf(container));
 	return a("span", {
 		title: nameOf(container),
 		children: [a("b", { children: name }), a("span", {
 			class: "faint",
-			children: task
+			children: nameOf(container).slice(name.length)
 		})]
 	});
 }
@@ -5778,7 +5778,7 @@ function ThisHost() {
 						children: [a(Mark, {
 							kind: kindOf(c),
 							label: c.State
-						}), a("b", { children: nameOf(c).replace(/\.[a-z0-9]{25}$/, "") })]
+						}), a("b", { children: withoutId(nameOf(c)) })]
 					}), a("span", {
 						class: "line2",
 						children: [
@@ -6789,20 +6789,10 @@ function Progress({ move }) {
 	});
 }
 // src/volumes/leaving.ts
-function fits(node, constraint) {
-	const [, key = "", operator, wanted = ""] = /^\s*(\S+?)\s*(==|!=)\s*(.*?)\s*$/.exec(constraint) ?? [];
-	const fields = {
-		"node.id": node.ID,
-		"node.hostname": node.Name,
-		"node.role": node.Role === "observer" ? "manager" : node.Role
-	};
-	const value = key.startsWith("node.labels.") ? node.Labels?.[key.slice(12)] ?? "" : fields[key];
-	return value === void 0 || value.toLowerCase() === wanted.toLowerCase() === (operator === "==");
-}
 function targets(nodes, from) {
 	return [...nodes].filter((n) => n.ID !== from && n.State === "ready" && n.Availability === "active").sort((a, b) => a.Name.localeCompare(b.Name));
 }
-function leaving(node, others, records, forecast, serviceName) {
+function leaving(node, records, forecast, serviceName) {
 	const moves = (forecast.Moves ?? []).filter((m) => m.From === node.ID && m.To !== node.ID);
 	const rows = [...moves, ...(forecast.Waits ?? []).map((w) => ({
 		...w,
@@ -6811,8 +6801,7 @@ function leaving(node, others, records, forecast, serviceName) {
 	const found = new Map();
 	for (const record of records.filter((r) => r.NodeID === node.ID && r.Services.length > 0)) {
 		const own = rows.filter((row) => record.Services.includes(serviceName(row.Service)));
-		const planned = own.find((row) => row.To && record.Name.match(/\d+/g)?.includes(String(row.Slot))) ?? own.find((row) => row.To);
-		const to = own.length > 0 ? planned?.To : others.find((other) => (record.Constraints ?? []).every((c) => fits(other, c)))?.ID;
+		const to = (own.find((row) => row.To && record.Name.match(/\d+/g)?.includes(String(row.Slot))) ?? own.find((row) => row.To))?.To ?? forecast.Idle?.find((row) => row.Volumes.includes(record.Name))?.MoveTo;
 		found.set(record.Name, {
 			volume: record.Name,
 			services: record.Services,
@@ -6843,9 +6832,9 @@ async function find(node) {
 	]));
 	const others = targets(store.Nodes.values(), node.ID);
 	const standbys = services.flatMap((s) => s.Standbys ?? []).filter((s) => s.State === "current" && !s.Error && others.some((n) => n.ID === s.Node));
-	return leaving(node, others, records, forecast, (id) => store.Services.get(id)?.Name ?? id).map((one) => {
+	return leaving(node, records, forecast, (id) => store.Services.get(id)?.Name ?? id).map((one) => {
 		const standby = standbys.find((s) => s.Volumes.includes(one.volume));
-		return standby && !one.idle && node.State === "ready" ? {
+		return standby && node.State === "ready" ? {
 			...one,
 			to: "",
 			standby: standby.Node
@@ -6934,7 +6923,9 @@ function Offer({ node, one, onChange }) {
 	const users = one.services.join(", ");
 	if (one.standby) return a("p", { children: [
 		users,
-		" stops, and its standby on ",
+		" ",
+		one.idle ? "has no task at present" : "stops",
+		", and its standby on ",
 		nodeName(one.standby),
 		" gets the last changes of ",
 		one.volume,

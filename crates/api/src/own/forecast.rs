@@ -149,6 +149,14 @@ pub(crate) fn shown(effects: &[TaskForecast]) -> Forecast {
             ForecastOutcome::Stops => {
                 out.stops.push(StoppedTask { service: effect.service.to_string(), slot: effect.slot, from })
             }
+            ForecastOutcome::Idle(volumes) => out.idle.push(TaskEffect {
+                from,
+                volumes: volumes.clone(),
+                move_to: effect.move_to.map(|node| node.to_string()),
+                needs_files: effect.needs_files,
+                fails_over: effect.fails_over,
+                ..row
+            }),
             ForecastOutcome::Waits(reason) => {
                 let move_to = effect.move_to.map(|node| node.to_string());
                 out.waits.push(TaskEffect {

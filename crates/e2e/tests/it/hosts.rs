@@ -4,6 +4,7 @@ mod laptop;
 mod new_swarm;
 mod pipeline;
 mod promise;
+mod standby;
 use crate::docs::servers;
 use crate::docs::ssh;
 

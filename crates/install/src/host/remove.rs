@@ -1,5 +1,6 @@
 //! `host rm`: moves the tasks of hosts elsewhere, removes them from the swarm and uninstalls Skep.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -42,7 +43,7 @@ pub(super) async fn remove(app: &App, matches: &Matches) -> Result<u8, Failure> 
     let is_forced = matches.on("force");
     let mut warning = warning(&names.join(", "), is_lost, keep_data);
     if !is_lost && !is_forced {
-        let services = volumes::services_at_risk(app, &nodes.iter().collect::<Vec<_>>()).await?;
+        let services = volumes::describe_risks(app, &nodes.iter().collect::<Vec<_>>()).await?;
         warning = format!("{warning}\n{services}").trim_end().to_owned();
     }
     require_yes(is_forced, &warning)?;
@@ -128,12 +129,26 @@ pub(super) async fn await_empty(members: &Members<'_>, node: &Value) -> Result<(
     wait_until(DRAIN_LIMIT, is_empty).await
 }
 
+/// Waits until the standbys have the last changes of a drained node, whose tasks have stopped.
+async fn await_handover(members: &Members<'_>, node: &Value, copied: &BTreeSet<String>) -> Result<(), String> {
+    let is_done = async || match volumes::held(members.app, node, copied).await.map_err(|e| e.message)?.first() {
+        None => Ok(()),
+        Some(volume) => Err(format!(
+            "no standby has taken over {volume}, so nothing was deleted: see `skep why`, or run `skep volume move {volume} NODE`, and \
+             run the same command again"
+        )),
+    };
+    wait_until(DRAIN_LIMIT, is_done).await
+}
+
 /// Moves the tasks of a node elsewhere, uninstalls Skep on its host and removes its entry.
 async fn uninstall(members: &Members<'_>, node: &Value, keep_data: bool) -> Result<(), String> {
     // Connect first: a host that cannot be reached must not be drained.
     let session = members.connect(node).await?;
+    let copied = volumes::with_standby(members.app, node).await.map_err(|e| e.message)?;
     set(members, node, "Availability", "drain").await?;
     await_empty(members, node).await?;
+    await_handover(members, node, &copied).await?;
     demote(members, node).await?;
     let host = session.client();
     let has_noticed = async || {

@@ -93,6 +93,37 @@ fn task_continues_on_its_standby_and_gets_a_new_one() {
 }
 
 #[test]
+fn drain_relies_only_on_a_standby_that_can_take_over() {
+    let mut w = Testbed::protected(3);
+    let old = w.standby();
+    let open = |w: &Testbed| {
+        let slots = crate::idle_slots(&w.store, w.store.node(old.primary).unwrap());
+        slots.iter().map(|slot| slot.fails_over).collect::<Vec<_>>()
+    };
+    w.node(old.primary.0, |n| n.spec.availability = Availability::Drain);
+    w.follow(&StandbyReports::new());
+    assert_eq!(open(&w), [true]);
+    w.node(old.node.0, |n| n.spec.availability = Availability::Pause);
+    assert_eq!(open(&w), [false]);
+}
+
+#[test]
+fn sleeping_service_continues_on_its_standby() {
+    let mut w = Testbed::protected(3);
+    let old = w.standby();
+    let mut service = (**w.store.service(S).unwrap()).clone();
+    service.spec.mode = ServiceMode::Replicated { replicas: 0 };
+    service.scale = Some(Box::new(skep_types::scale::ScaleStatus { is_asleep: true, ..Default::default() }));
+    w.write(vec![Op::PutService(Box::new(service))]);
+    w.follow(&StandbyReports::new());
+    assert_eq!((w.running().len(), w.standbys().len()), (0, 1));
+    w.mark(old.primary, NodeState::Down);
+    w.request(old.node, StepRequest::TakeOver, 40);
+    w.request(old.node, StepRequest::Switch, 40);
+    assert_eq!(w.store.volume("pg").unwrap().holder, old.node);
+}
+
+#[test]
 fn task_waits_for_its_node_if_the_copy_is_outdated_or_too_old() {
     for is_outdated in [false, true] {
         let mut w = Testbed::protected(3);

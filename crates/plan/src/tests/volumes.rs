@@ -353,3 +353,28 @@ fn chosen_files_replace_the_present_ones() {
     w.pass(10 * MINUTE);
     assert_eq!(w.running()[0].id, last);
 }
+
+#[test]
+fn drain_names_the_volumes_of_slots_without_a_task() {
+    use skep_types::forecast::ForecastOutcome;
+
+    for (wait, needs_files) in [("", false), ("forever", true)] {
+        let mut w = database(4, wait);
+        let home = w.place();
+        let idle = |w: &Testbed| {
+            let slots = crate::idle_slots(&w.store, w.store.node(NodeId(home)).unwrap());
+            slots.into_iter().map(|slot| (slot.outcome, slot.needs_files, slot.move_to)).collect::<Vec<_>>()
+        };
+        assert_eq!(idle(&w), [], "the simulation has running tasks");
+
+        let last = (1..=4).rfind(|id| *id != home).unwrap();
+        let mut service = (**w.store.service(S).unwrap()).clone();
+        service.spec.mode = ServiceMode::Replicated { replicas: 0 };
+        w.write(vec![Op::PutService(Box::new(service))]);
+        (1..=4).filter(|id| ![home, last].contains(id)).for_each(|id| w.set_availability(id, Availability::Pause, ""));
+        let expected = |to| [(ForecastOutcome::Idle(vec!["pg".into()]), needs_files, to)];
+        assert_eq!(idle(&w), expected(Some(NodeId(last))));
+        w.set_state(last, NodeState::Down);
+        assert_eq!(idle(&w), expected(None));
+    }
+}

@@ -83,6 +83,7 @@ function forecast({ world, body }) {
     return {
       Moves: tasks.slice(0, -1).map((t, i) => ({ Service: t.Service, Slot: t.Slot, From: t.Node, To: to(i) })),
       Waits: tasks.slice(-1).map((t) => ({ Service: t.Service, Slot: t.Slot, Reason: "8 nodes lack the label disk=ssd" })),
+      Idle: [{ Service: "old_import", Volumes: ["import_files"], MoveTo: world.find("Nodes", "worker-1")?.ID }],
     };
   }
   const s = find(world, body.Service);

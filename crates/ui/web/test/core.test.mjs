@@ -120,17 +120,18 @@ test("only the tasks of a job's present run count", () => {
 });
 
 test("a drain proposes a node for each volume, unless its task has none", () => {
-  const [from, ...others] = ["a", "b", "c"].map((ID) => ({ ID, Name: ID, State: "ready", Labels: { disk: ID === "c" ? "ssd" : "hdd" } }));
+  const from = { ID: "a", Name: "a", State: "ready" };
   const record = (Name, user, more) => ({ Name, NodeID: "a", Services: user ? [user] : [], ...more });
   const records = [
-    record("pg-1", "db"), record("pg-2", "db"), record("pinned", "old"), record("pages", "wiki", { Constraints: ["node.labels.disk == ssd"] }),
+    record("pg-1", "db"), record("pg-2", "db"), record("pinned", "old"), record("pages", "wiki"),
     record("unused"), record("elsewhere", "db", { NodeID: "b" }),
   ];
   const forecast = {
     Waits: [{ Service: "db", Slot: 1, From: "a", MoveTo: "b" }, { Service: "db", Slot: 2, From: "a", MoveTo: "c" }, { Service: "old", Slot: 1 }],
     Moves: [{ Service: "cache", From: "a", To: "b", Volumes: ["unrecorded"] }],
+    Idle: [{ Service: "wiki", Volumes: ["pages"], MoveTo: "c" }],
   };
-  const found = (node) => leaving(node, others, records, forecast, (id) => id).map((one) => `${one.volume}>${one.to}${one.idle ? " idle" : ""}`);
+  const found = (node) => leaving(node, records, forecast, (id) => id).map((one) => `${one.volume}>${one.to}${one.idle ? " idle" : ""}`);
   assert.deepEqual(found(from), ["pg-1>b", "pg-2>c", "pinned>", "pages>c idle", "unrecorded>b"]);
   assert.deepEqual(found({ ...from, State: "down" }), ["pg-1>", "pg-2>", "pinned>", "pages> idle", "unrecorded>"]);
 });

@@ -51,7 +51,7 @@ test("a drain first moves all volumes, also that of a sleeping service", async (
   mock.world.hasNoStandby = true;
   await button(page, "Drain…").click();
   const sleeping = page.getByLabel("Move import_files of old_import (no task at present) first");
-  assert.equal(await sleeping.inputValue(), id(mock, "worker-1"), "the proposal fits the constraints");
+  assert.equal(await sleeping.inputValue(), id(mock, "worker-1"), "the proposal is that of the managers");
   await sleeping.selectOption("");
   await sees(page, "The files of import_files stay on worker-5.");
   await shot(page, "drain-volumes");

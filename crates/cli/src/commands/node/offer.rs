@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use skep_own_api::forecast::{Forecast, ForecastBody, TaskEffect};
+use skep_own_api::forecast::{Forecast, TaskEffect};
 use skep_own_api::volumes::{MoveBody, NodeVolume};
 use skep_types::reason::Reason;
 
-use super::volumes::{Left, is_idle};
+use super::volumes::{Left, forecast};
 use crate::app::{App, Failure};
 use crate::client::query;
 use crate::commands::volume::moving;
@@ -23,21 +23,8 @@ fn text(value: &Value) -> &str {
 fn target<'a>(forecast: &'a Forecast, service: &Value) -> Option<&'a str> {
     let is_own = |row: &&TaskEffect| service["ID"] == row.service_id();
     let moves = forecast.moves.iter().filter(is_own).filter_map(|row| row.to.as_deref());
-    moves.chain(forecast.waits.iter().filter(is_own).filter_map(|row| row.move_to.as_deref())).find(|to| !to.is_empty())
-}
-
-/// Returns a node for an idle service, which no forecast has. With constraints, the user chooses one.
-fn idle_target<'a>(service: &Value, all: &'a [Value], drained: &[&Value]) -> Option<&'a str> {
-    let constraints = service["Spec"]["TaskTemplate"]["Placement"]["Constraints"].as_array();
-    if !is_idle(service) || constraints.is_some_and(|all| !all.is_empty()) {
-        return None;
-    }
-    let accepts_tasks = |node: &&Value| {
-        node["Status"]["State"] == "ready"
-            && node["Spec"]["Availability"] == "active"
-            && drained.iter().all(|other| other["ID"] != node["ID"])
-    };
-    all.iter().find(accepts_tasks)?["ID"].as_str()
+    let proposals = forecast.waits.iter().chain(&forecast.idle).filter(is_own).filter_map(|row| row.move_to.as_deref());
+    moves.chain(proposals).find(|to| !to.is_empty())
 }
 
 fn question(service: &str, bytes: Option<u64>, from: &str, to: &str) -> String {
@@ -73,8 +60,7 @@ pub(super) async fn run(
     for node in nodes {
         let from = text(&node["Description"]["Hostname"]);
         let Some(at_risk) = left.get_mut(from) else { continue };
-        let change = ForecastBody::drain(text(&node["ID"]), false);
-        let forecast = app.unversioned().post_as("/skep/v1/forecast", &change).await?;
+        let Some(forecast) = forecast(app, node, false).await? else { continue };
         for name in at_risk.keys().cloned().collect::<Vec<_>>() {
             let has_moved = |volume: &str, moved: &BTreeSet<_>| moved.contains(&(volume.to_owned(), from.to_owned()));
             if at_risk.get(&name).is_some_and(|volumes| volumes.iter().all(|volume| has_moved(volume, moved))) {
@@ -83,7 +69,7 @@ pub(super) async fn run(
                 continue;
             }
             let service = services.iter().find(|service| service["Spec"]["Name"] == *name);
-            let to = service.and_then(|service| target(&forecast, service).or_else(|| idle_target(service, &all, nodes)));
+            let to = service.and_then(|service| target(&forecast, service));
             let Some(to) = to.and_then(|id| all.iter().find(|node| node["ID"] == id)) else { continue };
             let volumes: Vec<&str> = at_risk.get(&name).into_iter().flatten().map(String::as_str).collect();
             if !is_automatic {
@@ -129,11 +115,13 @@ mod tests {
 
     #[test]
     fn volumes_move_to_the_node_of_the_next_task() {
-        let forecast =
-            json!({"Moves": [{"Service": "s1", "From": "n1", "To": "n3"}, {"Service": "s2", "From": "n1", "To": ""}]});
+        let forecast = json!({
+            "Moves": [{"Service": "s1", "From": "n1", "To": "n3"}, {"Service": "s2", "From": "n1", "To": ""}],
+            "Idle": [{"Service": "s4", "From": "n1", "MoveTo": "n2"}],
+        });
         let forecast = crate::commands::tests::sample(&forecast);
         let of = |id: &str| target(&forecast, &json!({"ID": id}));
-        assert_eq!((of("s1"), of("s2"), of("s3")), (Some("n3"), None, None));
+        assert_eq!(["s1", "s2", "s3", "s4"].map(of), [Some("n3"), None, None, Some("n2")]);
         let expected = "shop_db has 10.2GB on node1. Move it to node3 first? [Y/n] ";
         assert_eq!(question("shop_db", Some(10_200_000_000), "node1", "node3"), expected);
     }

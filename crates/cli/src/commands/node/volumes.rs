@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
 
 use serde_json::Value;
-use skep_explain::{Names, awaited_volumes, left_volumes, tied_volumes};
+use skep_explain::{Names, awaited_volumes, idle_volumes, left_volumes, tied_volumes};
 use skep_own_api::forecast::{Forecast, ForecastBody};
 use skep_own_api::volumes::SwarmVolume;
 
@@ -14,6 +14,7 @@ use crate::client::query;
 use crate::grammar::Matches;
 use crate::options::filter;
 use crate::output::warn;
+use crate::response::optional;
 use crate::terminal::confirm;
 
 /// Flag of all commands that drain nodes.
@@ -51,78 +52,69 @@ impl Policy {
 pub type Left = BTreeMap<String, BTreeMap<String, BTreeSet<String>>>;
 
 /// Describes the services whose files are only on these nodes, before the nodes are removed. Returns an empty text if there are none.
-pub async fn services_at_risk(app: &App, nodes: &[&Value]) -> Result<String, Failure> {
+pub async fn describe_risks(app: &App, nodes: &[&Value]) -> Result<String, Failure> {
     let (left, waiting) = affected(app, nodes, false).await?;
     Ok(describe(&left) + &list(&waiting, WAIT))
 }
 
-/// True for a service that usually has no task, so that no forecast has it: it sleeps, is stopped, or is a scheduled job.
-pub(super) fn is_idle(service: &Value) -> bool {
-    service["Spec"]["Mode"]["Replicated"]["Replicas"] == 0 || service["Schedule"].is_object()
+/// Returns the volumes that standbys take over if a node is drained. An outdated one catches up first.
+pub async fn with_standby(app: &App, node: &Value) -> Result<BTreeSet<String>, Failure> {
+    let services: Vec<Value> = app.client().await?.get_as("/services").await?;
+    let standbys = services.iter().filter_map(|service| service["Standbys"].as_array()).flatten();
+    let working = standbys.filter(|standby| standby["Primary"] == node["ID"] && standby["Error"].is_null());
+    let volumes = working.filter_map(|standby| standby["Volumes"].as_array()).flatten();
+    Ok(volumes.filter_map(Value::as_str).map(str::to_owned).collect())
 }
 
-/// Returns the idle services with a volume on a node, each with the record of that volume. A current standby needs no move.
-fn idle_volumes<'a>(node: &str, records: &'a [SwarmVolume], services: &[Value]) -> Vec<(&'a String, &'a SwarmVolume)> {
-    let standbys = || services.iter().flat_map(|service| service["Standbys"].as_array().into_iter().flatten());
-    let has_standby = |name: &str| {
-        let mut current = standbys().filter(|standby| standby["State"] == "current" && standby["Error"].is_null());
-        current.any(|standby| standby["Volumes"].as_array().into_iter().flatten().any(|volume| volume == name))
-    };
-    let held = records.iter().filter(|record| record.node_id == node && !has_standby(&record.name));
-    let users = held.flat_map(|record| record.services.iter().map(move |name| (name, record)));
-    users.filter(|(name, _)| services.iter().any(|service| service["Spec"]["Name"] == **name && is_idle(service))).collect()
+/// Returns those of some volumes whose current files are on a node.
+pub async fn held(app: &App, node: &Value, volumes: &BTreeSet<String>) -> Result<Vec<String>, Failure> {
+    let records = optional(app.unversioned().get_as::<Vec<SwarmVolume>>("/skep/v1/swarm-volumes").await)?;
+    let own = records.into_iter().flatten().filter(|record| record.node_id == node["ID"]);
+    Ok(own.map(|record| record.name).filter(|name| volumes.contains(name)).collect())
+}
+
+/// Returns the effects of a drain. Docker has no forecasts.
+pub(super) async fn forecast(app: &App, node: &Value, will_return: bool) -> Result<Option<Forecast>, Failure> {
+    let change = ForecastBody::drain(node["ID"].as_str().unwrap_or_default(), will_return);
+    optional(app.unversioned().post_as("/skep/v1/forecast", &change).await).map_err(|e| {
+        let host = node["Description"]["Hostname"].as_str().unwrap_or_default();
+        Failure::new(format!("find the services with volumes on {host}: {e}: repeat the command"))
+    })
 }
 
 /// Returns the services at risk, and those that would wait for these nodes although their volumes can move.
 async fn affected(app: &App, nodes: &[&Value], will_return: bool) -> Result<(Left, Left), Failure> {
     let client = app.client().await?;
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let services: Vec<Value> = client.get_as("/services").await?;
+    let names = Names::new(services.iter().map(|s| (text(&s["ID"]), text(&s["Spec"]["Name"]))), &[]);
     let (mut left, mut waiting) = (Left::new(), Left::new());
     for node in nodes {
         let id = node["ID"].as_str().unwrap_or_default();
-        let tasks = client.call("GET", &query("/tasks", &[("filters", &filter("node", &[id]))]), None).await?;
-        let tasks = tasks.as_array().cloned().unwrap_or_default();
-        if tasks.iter().all(|task| skep_explain::local_volumes(&task["Spec"]).is_empty()) {
+        let tasks: Vec<Value> = client.get_as(&query("/tasks", &[("filters", &filter("node", &[id]))])).await?;
+        if will_return && tasks.iter().all(|task| skep_explain::local_volumes(&task["Spec"]).is_empty()) {
             continue;
         }
-        let services = client.call("GET", "/services", None).await?;
-        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let services = services.as_array().map_or(&[][..], Vec::as_slice);
-        let names = Names::new(services.iter().map(|s| (text(&s["ID"]), text(&s["Spec"]["Name"]))), &[]);
-        // Docker has no forecasts.
-        let forecast =
-            app.unversioned().post_as::<Forecast>("/skep/v1/forecast", &ForecastBody::drain(id, will_return)).await.ok();
+        let forecast = forecast(app, node, will_return).await?;
         let host = text(&node["Description"]["Hostname"]);
         left.insert(host.clone(), left_volumes(id, &tasks, forecast.as_ref(), &names));
         // A user who announces the return of a node wants its services to wait.
         let Some(forecast) = forecast.filter(|_| !will_return) else { continue };
-        let tied = tied_volumes(id, &tasks, services, &forecast, &names);
+        let tied = tied_volumes(id, &tasks, &services, &forecast, &names);
         if !tied.is_empty() {
             warn(list(&Left::from([(host.clone(), tied)]), "stop and wait, because they can only run on").trim_end());
         }
-        waiting.insert(host, awaited_volumes(id, &tasks, &forecast, &names));
-    }
-    if !will_return {
-        add_idle(app, nodes, &mut left, &mut waiting).await?;
+        waiting.insert(host.clone(), awaited_volumes(id, &tasks, &forecast, &names));
+        for (found, waits) in [(&mut left, false), (&mut waiting, true)] {
+            for (service, volumes) in idle_volumes(&forecast, waits, &names) {
+                found.entry(host.clone()).or_default().entry(service).or_default().extend(volumes);
+            }
+        }
     }
     for found in [&mut left, &mut waiting] {
         found.retain(|_, services| !services.is_empty());
     }
     Ok((left, waiting))
-}
-
-/// Adds the idle services, which meet the same fate at their next start.
-async fn add_idle(app: &App, nodes: &[&Value], left: &mut Left, waiting: &mut Left) -> Result<(), Failure> {
-    // Docker has no records.
-    let Ok(records) = app.unversioned().get_as::<Vec<SwarmVolume>>("/skep/v1/swarm-volumes").await else { return Ok(()) };
-    let services: Vec<Value> = app.client().await?.get_as("/services").await?;
-    for node in nodes {
-        let host = node["Description"]["Hostname"].as_str().unwrap_or_default();
-        for (service, record) in idle_volumes(node["ID"].as_str().unwrap_or_default(), &records, &services) {
-            let found = if record.protected { &mut *waiting } else { &mut *left };
-            found.entry(host.to_owned()).or_default().entry(service.clone()).or_default().insert(record.name.clone());
-        }
-    }
-    Ok(())
 }
 
 /// Describes the services. Returns an empty text if there are none.
@@ -198,7 +190,10 @@ pub(super) async fn warn_about_labels(app: &App, node: &Value, labels: &Value) {
         return;
     }
     // Docker has no records, and the labels change anyway.
-    let Ok(records) = app.unversioned().get_as::<Vec<SwarmVolume>>("/skep/v1/swarm-volumes").await else { return };
+    let records = match optional(app.unversioned().get_as::<Vec<SwarmVolume>>("/skep/v1/swarm-volumes").await) {
+        Ok(records) => records.unwrap_or_default(),
+        Err(e) => return warn(&format!("WARNING: It is unknown whether services with volumes need these labels: {e}")),
+    };
     let host = node["Description"]["Hostname"].as_str().unwrap_or_default();
     for record in records.iter().filter(|record| record.node_id == node["ID"]) {
         let mut constraints = record.constraints.iter().map(String::as_str);

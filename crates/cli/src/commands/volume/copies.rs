@@ -104,7 +104,9 @@ impl AllCopies {
             return Err(Failure::new(format!("list the volumes of the swarm: no node has answered: {cause}")));
         }
         // The list is useful without the records, too.
-        let records = app.unversioned().get_as::<Vec<SwarmVolume>>("/skep/v1/swarm-volumes").await.unwrap_or_default();
+        let records = crate::response::optional(app.unversioned().get_as::<Vec<SwarmVolume>>("/skep/v1/swarm-volumes").await);
+        let records = records.inspect_err(|e| warn(&format!("It is unknown which nodes have the current files: {e}")));
+        let records = records.ok().flatten().unwrap_or_default();
         let records: BTreeMap<_, _> = records.into_iter().map(|record| (record.name.clone(), record)).collect();
         let mut copies = Vec::new();
         for (node, answer) in nodes.iter().zip(answers) {

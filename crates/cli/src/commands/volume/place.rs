@@ -111,10 +111,9 @@ impl<'a> Swarm<'a> {
         if !self.is_manager() {
             return Ok(None);
         }
-        match self.app.unversioned().get_as::<Vec<SwarmVolume>>("/skep/v1/swarm-volumes").await {
-            Ok(all) => Ok(all.iter().find(|record| record.name == volume).cloned()),
-            // Docker has no records.
-            Err(ClientError::Refused { status: 404, .. }) => Ok(None),
+        // Docker has no records.
+        match crate::response::optional(self.app.unversioned().get_as::<Vec<SwarmVolume>>("/skep/v1/swarm-volumes").await) {
+            Ok(all) => Ok(all.into_iter().flatten().find(|record| record.name == volume)),
             Err(e) => {
                 Err(Failure::new(format!("find the node with {volume}: {e}\nFor the volume of this host, add --node self")))
             }

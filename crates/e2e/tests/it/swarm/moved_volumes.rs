@@ -74,20 +74,20 @@ fn drained_node_sends_its_volumes_along() {
 #[test]
 fn drain_and_removal_see_the_volume_of_a_service_without_a_task() {
     needs!();
-    let Some((bed, [home, _])) = hosts(&[]) else { return skip("needs the static busybox") };
+    let Some((bed, [home, other])) = hosts(&[]) else { return skip("needs the static busybox") };
     let file = hash(&bed, home);
     let _ = skep(&bed, "service scale db=0").ok();
     skep(&bed, &format!("node update --availability drain --volumes refuse {home}")).fails("db: pg");
     let removal = skep(&bed, &format!("host rm {home}"));
     assert!(removal.code == 1 && format!("{}{}", removal.out, removal.err).contains("db: pg"), "{removal:?}");
+    // The manager does not meet the constraint.
+    let _ = skep(&bed, &format!("node update --availability pause {other}")).ok();
     skep(&bed, &format!("node update --availability drain --volumes move {home}")).fails("skep volume move pg NODE");
 
-    let _ = skep(&bed, "service update -d --constraint-rm node.role==worker db").ok();
+    let _ = skep(&bed, &format!("node update --availability active {other}")).ok();
     let _ = skep(&bed, &format!("node update --availability drain --volumes move {home}")).ok();
     let _ = skep(&bed, "service scale db=1").ok();
-    let node = bed.await_running("manager", "db", 1).remove(0).node;
-    let host = ["manager", "worker1", "worker2"].into_iter().find(|host| bed.node_id(host) == node).expect("a host");
-    assert_eq!(hash(&bed, host), file);
+    assert_eq!(hash(&bed, other), file);
 }
 
 /// Returns the time at which the file of the volume was created on a host.

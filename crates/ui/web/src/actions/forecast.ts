@@ -10,6 +10,8 @@ export interface Forecast {
   Stops?: { Service: string; Slot?: number; From: string }[];
   /** `MoveTo` is a node to which the volumes of the task can move. */
   Waits?: { Service: string; Slot?: number; Reason?: string; From?: string; MoveTo?: string }[];
+  /** Slots with files on a drained node, but no task. */
+  Idle?: { Service: string; Volumes: string[]; MoveTo?: string }[];
 }
 
 /** Names of objects by ID. */

@@ -1,6 +1,6 @@
 // The timeline of the swarm in words: what has happened to stacks, services, volumes and nodes. Pure functions.
 import { shortError } from "./errors.ts";
-import { moment, seconds } from "./format.ts";
+import { moment, seconds, withoutId } from "./format.ts";
 import type { Kind } from "./summary.ts";
 
 /** Line of `GET /skep/v1/timeline`. */
@@ -76,7 +76,7 @@ function words({ Type, Action }: SwarmEvent, a: Attributes): Words {
     case "task fail":
     case "task reject":
       // Without a slot, the name ends with the ID of the node.
-      return ["failed", `${a["name"]?.replace(/\.[0-9a-z]{25}$/, "")} failed${a["node"] ? ` on ${a["node"]}` : ""}: ${error}`, ""];
+      return ["failed", `${withoutId(a["name"] ?? "")} failed${a["node"] ? ` on ${a["node"]}` : ""}: ${error}`, ""];
     case "volume backup_fail":
       return ["failed", `the backup of ${a["name"]} failed: ${error}`, ""];
     case "volume backup_overdue":

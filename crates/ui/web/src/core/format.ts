@@ -53,3 +53,8 @@ export function count(n: number, noun: string, plural = `${noun}s`): string {
 export function short(id: string): string {
   return id.replace(/^sha256:/, "").slice(0, 12);
 }
+
+/** The name of a task or its container without the ID at its end. */
+export function withoutId(name: string): string {
+  return name.replace(/\.[0-9a-z]{25}$/, "");
+}

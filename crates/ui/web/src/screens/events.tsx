@@ -3,7 +3,7 @@ import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { stream } from "../core/api.ts";
 import { now } from "../core/clock.ts";
 import { nextFrame } from "../core/draw.ts";
-import { moment, seconds, short } from "../core/format.ts";
+import { moment, seconds, short, withoutId } from "../core/format.ts";
 import { store } from "../core/store.ts";
 import { href } from "../core/url.ts";
 import { Ago } from "../parts/ago.tsx";
@@ -46,7 +46,7 @@ function read(raw: Raw): Event {
   const service = a["com.docker.swarm.service.name"];
   const name = a["com.docker.swarm.task.name"] ?? a.name ?? short(raw.Actor?.ID ?? "");
   // Names of a swarm's containers end with the ID of their task.
-  const shown = service ? name.replace(/\.[a-z0-9]{25}$/, "") : name;
+  const shown = service ? withoutId(name) : name;
   const detail = Object.entries(a).filter(([k]) => k !== "name" && !k.startsWith("com.docker.")).map(([k, v]) => `${k}=${v}`).join("  ");
   // Each health check ends with `exec_die`. What follows a colon can be a command.
   const isFailure = /^(oom|kill|health_status: unhealthy)$/.test(raw.Action) || (/^(exec_)?die$/.test(raw.Action) && a.exitCode !== "0");

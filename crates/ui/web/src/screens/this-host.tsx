@@ -1,7 +1,7 @@
 // Containers, images and volumes of the daemon that serves this page. On a worker or without a swarm, this is the only content.
 import { useCallback, useEffect, useState } from "preact/hooks";
 import { call, get, stream } from "../core/api.ts";
-import { bytes, seconds, short } from "../core/format.ts";
+import { bytes, seconds, short, withoutId } from "../core/format.ts";
 import { isAdmin } from "../core/session.ts";
 import type { Kind } from "../core/summary.ts";
 import { Ago } from "../parts/ago.tsx";
@@ -98,8 +98,8 @@ const CONTAINERS: Column<Container>[] = [
 
 /** Names of a swarm's containers end with the ID of their task, which matters less. */
 function Name({ container }: { container: Container }) {
-  const [, name = "", task = ""] = /^(.*?)(\.[a-z0-9]{25})?$/.exec(nameOf(container)) ?? [];
-  return <span title={nameOf(container)}><b>{name}</b><span class="faint">{task}</span></span>;
+  const name = withoutId(nameOf(container));
+  return <span title={nameOf(container)}><b>{name}</b><span class="faint">{nameOf(container).slice(name.length)}</span></span>;
 }
 
 const IMAGES: Column<Image>[] = [
@@ -166,7 +166,7 @@ export function ThisHost() {
             <List
               name="containers" rows={containers.rows ?? NO_CONTAINERS} version={containers.version} columns={CONTAINERS} sort="name" urgent={(c) => kindOf(c) === "failed"} actions={change ? CONTAINER_ACTIONS : []}
               fields={(c) => ({ name: nameOf(c), image: c.Image, state: c.State, port: portsOf(c) })} hint="Filter: name, state:running"
-              small={(c) => <><span class="line1"><Mark kind={kindOf(c)} label={c.State} /><b>{nameOf(c).replace(/\.[a-z0-9]{25}$/, "")}</b></span><span class="line2">{c.Status} · {imageOf(c)}</span></>}
+              small={(c) => <><span class="line1"><Mark kind={kindOf(c)} label={c.State} /><b>{withoutId(nameOf(c))}</b></span><span class="line2">{c.Status} · {imageOf(c)}</span></>}
               empty={<><h1>No containers yet</h1><p>Start one with:</p><Copy text="docker run --detach --publish 8080:80 nginx" /></>}
             />
           )) },

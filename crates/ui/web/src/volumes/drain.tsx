@@ -27,9 +27,9 @@ async function find(node: Node): Promise<Offered[]> {
   ]));
   const others = targets(store.Nodes.values(), node.ID);
   const standbys = services.flatMap((s) => s.Standbys ?? []).filter((s) => s.State === "current" && !s.Error && others.some((n) => n.ID === s.Node));
-  return leaving(node, others, records, forecast, (id) => store.Services.get(id)?.Name ?? id).map((one) => {
+  return leaving(node, records, forecast, (id) => store.Services.get(id)?.Name ?? id).map((one) => {
     const standby = standbys.find((s) => s.Volumes.includes(one.volume));
-    return standby && !one.idle && node.State === "ready" ? { ...one, to: "", standby: standby.Node } : one;
+    return standby && node.State === "ready" ? { ...one, to: "", standby: standby.Node } : one;
   });
 }
 
@@ -80,7 +80,7 @@ export function Drain({ node, close }: { node: Node; close: () => void }) {
 
 function Offer({ node, one, onChange }: { node: Node; one: Offered; onChange: (to: string) => void }) {
   const users = one.services.join(", ");
-  if (one.standby) return <p>{users} stops, and its standby on {nodeName(one.standby)} gets the last changes of {one.volume} and takes over.</p>;
+  if (one.standby) return <p>{users} {one.idle ? "has no task at present" : "stops"}, and its standby on {nodeName(one.standby)} gets the last changes of {one.volume} and takes over.</p>;
   const nodes = node.State === "ready" ? targets(store.Nodes.values(), node.ID) : [];
   return (
     <div>

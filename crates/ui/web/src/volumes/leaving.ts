@@ -12,21 +12,12 @@ export interface Leaving {
   to: string;
 }
 
-/** False if a node violates a constraint on its ID, name, role or labels. The managers check all constraints before a move. */
-function fits(node: Node, constraint: string): boolean {
-  const [, key = "", operator, wanted = ""] = /^\s*(\S+?)\s*(==|!=)\s*(.*?)\s*$/.exec(constraint) ?? [];
-  const fields: Record<string, string | undefined> = { "node.id": node.ID, "node.hostname": node.Name, "node.role": node.Role === "observer" ? "manager" : node.Role };
-  const value = key.startsWith("node.labels.") ? (node.Labels?.[key.slice("node.labels.".length)] ?? "") : fields[key];
-  return value === undefined || (value.toLowerCase() === wanted.toLowerCase()) === (operator === "==");
-}
-
 /** The nodes that accept the tasks of `from`. */
 export function targets(nodes: Iterable<Node>, from: string): Node[] {
   return [...nodes].filter((n) => n.ID !== from && n.State === "ready" && n.Availability === "active").sort((a, b) => a.Name.localeCompare(b.Name));
 }
 
-/** A forecast knows only tasks. The records add the volumes of services that have no task at present. */
-export function leaving(node: Node, others: readonly Node[], records: readonly VolumeRecord[], forecast: Forecast, serviceName: (id: string) => string): Leaving[] {
+export function leaving(node: Node, records: readonly VolumeRecord[], forecast: Forecast, serviceName: (id: string) => string): Leaving[] {
   const moves = (forecast.Moves ?? []).filter((m) => m.From === node.ID && m.To !== node.ID);
   const rows = [...moves, ...(forecast.Waits ?? []).map((w) => ({ ...w, To: w.From === node.ID ? (w.MoveTo ?? "") : "" }))];
   const found = new Map<string, Leaving>();
@@ -34,7 +25,7 @@ export function leaving(node: Node, others: readonly Node[], records: readonly V
     const own = rows.filter((row) => record.Services.includes(serviceName(row.Service)));
     // Tasks with a volume for each slot may go to different nodes.
     const planned = own.find((row) => row.To && record.Name.match(/\d+/g)?.includes(String(row.Slot))) ?? own.find((row) => row.To);
-    const to = own.length > 0 ? planned?.To : others.find((other) => (record.Constraints ?? []).every((c) => fits(other, c)))?.ID;
+    const to = planned?.To ?? forecast.Idle?.find((row) => row.Volumes.includes(record.Name))?.MoveTo;
     found.set(record.Name, { volume: record.Name, services: record.Services, idle: own.length === 0, to: to ?? "" });
   }
   for (const move of moves) {
