@@ -3,6 +3,7 @@
 //! The first `ssh` process logs in as usual, so it can ask for a password or a passphrase, and leaves its connection to the later ones
 //! (`ControlMaster=auto`). It runs no other remote command than they do, so keys that are limited to `system dial-stdio` work.
 
+use std::hash::{BuildHasher, RandomState};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
@@ -42,9 +43,11 @@ impl SharedLogin {
     }
 }
 
-/// Returns the path of a directory for control sockets of this process. The caller creates it.
+/// Returns a new path for a directory with control sockets. The caller creates it.
 pub fn socket_directory(purpose: &str) -> PathBuf {
-    usable_directory(&std::env::temp_dir(), &format!("skep-{purpose}-{}", std::process::id()))
+    // The ID of the process is not enough: containers share it, and a killed command leaves its directory.
+    let unique = RandomState::new().hash_one(std::process::id());
+    usable_directory(&std::env::temp_dir(), &format!("skep-{purpose}-{unique:x}"))
 }
 
 fn usable_directory(preferred: &Path, name: &str) -> PathBuf {
@@ -83,6 +86,7 @@ mod tests {
 
     #[test]
     fn sockets_get_a_directory_that_ssh_can_use() {
+        assert_ne!(socket_directory("ssh"), socket_directory("ssh"));
         assert_eq!(usable_directory(Path::new("/var/tmp"), "a"), Path::new("/var/tmp/a"));
         for unusable in [&"/x".repeat(48), "/100%", "/${HOME}"] {
             assert_eq!(usable_directory(Path::new(unusable), "a"), Path::new("/tmp/a"));
