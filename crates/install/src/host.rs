@@ -143,7 +143,7 @@ async fn with_leader<T>(limit: Duration, call: impl AsyncFnMut() -> Result<T, St
 }
 
 /// Waits until a condition holds. Returns its last error at the time limit.
-async fn wait_until(limit: Duration, condition: impl AsyncFnMut() -> Result<(), String>) -> Result<(), String> {
+pub(crate) async fn wait_until(limit: Duration, condition: impl AsyncFnMut() -> Result<(), String>) -> Result<(), String> {
     repeat(limit, condition, |_| true).await
 }
 

@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 #![deny(clippy::print_stdout, reason = "it panics when the reader closes the pipe (`| head`)")]
 
+mod handover;
 mod host;
 #[cfg(target_os = "linux")]
 mod install;

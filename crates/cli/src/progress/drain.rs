@@ -12,7 +12,7 @@ use crate::output::print;
 
 /// Interval between two queries of the node's tasks.
 const POLL: Duration = Duration::from_millis(200);
-/// Time within which the managers begin the takeovers from a drained node.
+/// Time within which the managers begin the takeovers from a drained node, or continue them with a standby that has caught up.
 const DECISION: Duration = Duration::from_secs(3);
 
 /// Counts the tasks that have not ended.
@@ -30,10 +30,12 @@ fn drained(tasks: &[Value]) -> String {
 }
 
 /// Counts the standbys that still need the files of a node. One with an error does not take over, and `skep why` names it.
-fn takeovers(services: &[Value], node: &str, may_begin: bool) -> usize {
+fn takeovers(services: &[Value], nodes: &[Value], node: &str, may_begin: bool) -> usize {
+    let is_ready = |id: &Value| nodes.iter().any(|other| other["ID"] == *id && other["Status"]["State"] == "ready");
     let standbys = services.iter().filter_map(|service| service["Standbys"].as_array()).flatten();
     let is_open = |standby: &&Value| match standby["State"].as_str() {
-        Some("outdated") => false,
+        // A takeover passes through this state if its copy delays the heartbeats.
+        Some("outdated") => is_ready(&standby["Primary"]) && is_ready(&standby["Node"]),
         Some("current") => may_begin,
         _ => true,
     };
@@ -48,12 +50,16 @@ pub async fn wait(client: &Client, node: &Value) -> Result<u8, Failure> {
     let id = node["ID"].as_str().unwrap_or_default();
     let path = query("/tasks", &[("filters", &filter("node", &[id]))]);
     let mut screen = Screen::new(false);
-    let begun = Instant::now();
+    let mut busy = Instant::now();
     loop {
         let tasks = client.call("GET", &path, None).await?;
         let active_tasks = active_tasks(tasks.as_array().map(Vec::as_slice).unwrap_or_default());
-        let services = if active_tasks == 0 { client.get_as("/services").await? } else { Vec::new() };
-        let takeovers = takeovers(&services, id, begun.elapsed() < DECISION);
+        let list = async |path| if active_tasks == 0 { client.get_as(path).await } else { Ok(Vec::new()) };
+        let (services, nodes) = (list("/services").await?, list("/nodes").await?);
+        if takeovers(&services, &nodes, id, false) > 0 {
+            busy = Instant::now();
+        }
+        let takeovers = takeovers(&services, &nodes, id, busy.elapsed() < DECISION);
         if active_tasks + takeovers == 0 {
             // Only the containers of the swarm socket are hidden without this parameter.
             let all = client.call("GET", &format!("{path}&all=1"), None).await?;
@@ -82,13 +88,21 @@ mod tests {
 
     #[test]
     fn node_is_needed_until_its_standbys_have_taken_over() {
-        let count = |state: &str, error: Option<&str>, may_begin| {
-            let standbys = json!([{"Primary": "n1", "State": state, "Error": error}, {"Primary": "n2", "State": state}]);
-            takeovers(&[json!({"Standbys": standbys}), json!({})], "n1", may_begin)
+        let with_node = |node: &str, state: &str, error: Option<&str>, may_begin| {
+            let standbys =
+                json!([{"Primary": "n1", "Node": "n3", "State": state, "Error": error}, {"Primary": "n2", "State": state}]);
+            let nodes = [("n1", "ready"), ("n3", node)].map(|(id, state)| json!({"ID": id, "Status": {"State": state}}));
+            takeovers(&[json!({"Standbys": standbys}), json!({})], &nodes, "n1", may_begin)
         };
+        let count = |state, error, may_begin| with_node("ready", state, error, may_begin);
+        assert_eq!(count("outdated", None, false), 1);
         assert_eq!([count("taking-over", None, false), count("current", None, true)], [1, 1]);
         assert_eq!(
-            [count("taking-over", Some("full"), true), count("current", None, false), count("outdated", None, true)],
+            [
+                count("taking-over", Some("full"), true),
+                count("current", None, false),
+                with_node("down", "outdated", None, true)
+            ],
             [0; 3]
         );
     }

@@ -1,6 +1,5 @@
 //! `host rm`: moves the tasks of hosts elsewhere, removes them from the swarm and uninstalls Skep.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -15,6 +14,7 @@ use skep_cli::terminal::require_yes;
 
 use super::member::{self, Members};
 use super::{text, wait_until, with_leader};
+use crate::handover::Handover;
 
 /// Time limit for tasks to end on a drained node. Services can define a longer stop grace period, but few do.
 const DRAIN_LIMIT: Duration = Duration::from_secs(300);
@@ -129,26 +129,14 @@ pub(super) async fn await_empty(members: &Members<'_>, node: &Value) -> Result<(
     wait_until(DRAIN_LIMIT, is_empty).await
 }
 
-/// Waits until the standbys have the last changes of a drained node, whose tasks have stopped.
-async fn await_handover(members: &Members<'_>, node: &Value, copied: &BTreeSet<String>) -> Result<(), String> {
-    let is_done = async || match volumes::held(members.app, node, copied).await.map_err(|e| e.message)?.first() {
-        None => Ok(()),
-        Some(volume) => Err(format!(
-            "no standby has taken over {volume}, so nothing was deleted: see `skep why`, or run `skep volume move {volume} NODE`, and \
-             run the same command again"
-        )),
-    };
-    wait_until(DRAIN_LIMIT, is_done).await
-}
-
 /// Moves the tasks of a node elsewhere, uninstalls Skep on its host and removes its entry.
 async fn uninstall(members: &Members<'_>, node: &Value, keep_data: bool) -> Result<(), String> {
     // Connect first: a host that cannot be reached must not be drained.
     let session = members.connect(node).await?;
-    let copied = volumes::with_standby(members.app, node).await.map_err(|e| e.message)?;
+    let handover = Handover::expected(members.client, text(&node["ID"])).await?;
     set(members, node, "Availability", "drain").await?;
     await_empty(members, node).await?;
-    await_handover(members, node, &copied).await?;
+    handover.wait().await?;
     demote(members, node).await?;
     let host = session.client();
     let has_noticed = async || {

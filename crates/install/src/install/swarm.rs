@@ -11,6 +11,7 @@ use skep_cli::output::warn;
 use skep_cli::progress::drain::active_tasks;
 
 use super::{Changes, wait};
+use crate::handover::Handover;
 
 /// Time limit for the tasks to move to other nodes.
 const DRAIN_LIMIT: Duration = Duration::from_secs(120);
@@ -52,6 +53,7 @@ impl Membership {
     /// Leaves the swarm.
     pub(super) async fn leave(&self, client: &Client, changes: &mut Changes) -> Result<(), Failure> {
         if self.managers > 0 && self.others > 0 {
+            let handover = Handover::expected(client, &self.id).await?;
             self.set(client, "Availability", "drain").await?;
             let tasks = query("/tasks", &[("filters", &filter("node", &[&self.id]))]);
             let is_empty = async || {
@@ -63,6 +65,7 @@ impl Membership {
             } else {
                 warn("some tasks of this node could not be moved to other nodes and will be stopped");
             }
+            handover.wait().await?;
         }
         if self.managers > 1 {
             self.set(client, "Role", "worker").await?;

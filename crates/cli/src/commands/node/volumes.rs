@@ -57,22 +57,6 @@ pub async fn describe_risks(app: &App, nodes: &[&Value]) -> Result<String, Failu
     Ok(describe(&left) + &list(&waiting, WAIT))
 }
 
-/// Returns the volumes that standbys take over if a node is drained. An outdated one catches up first.
-pub async fn with_standby(app: &App, node: &Value) -> Result<BTreeSet<String>, Failure> {
-    let services: Vec<Value> = app.client().await?.get_as("/services").await?;
-    let standbys = services.iter().filter_map(|service| service["Standbys"].as_array()).flatten();
-    let working = standbys.filter(|standby| standby["Primary"] == node["ID"] && standby["Error"].is_null());
-    let volumes = working.filter_map(|standby| standby["Volumes"].as_array()).flatten();
-    Ok(volumes.filter_map(Value::as_str).map(str::to_owned).collect())
-}
-
-/// Returns those of some volumes whose current files are on a node.
-pub async fn held(app: &App, node: &Value, volumes: &BTreeSet<String>) -> Result<Vec<String>, Failure> {
-    let records = optional(app.unversioned().get_as::<Vec<SwarmVolume>>("/skep/v1/swarm-volumes").await)?;
-    let own = records.into_iter().flatten().filter(|record| record.node_id == node["ID"]);
-    Ok(own.map(|record| record.name).filter(|name| volumes.contains(name)).collect())
-}
-
 /// Returns the effects of a drain. Docker has no forecasts.
 pub(super) async fn forecast(app: &App, node: &Value, will_return: bool) -> Result<Option<Forecast>, Failure> {
     let change = ForecastBody::drain(node["ID"].as_str().unwrap_or_default(), will_return);
