@@ -41,12 +41,28 @@ impl ModeGuard {
 /// # Errors
 /// Fails if the terminal cannot be read or written.
 pub fn prompt(question: &str) -> Result<String, String> {
+    Ok(prompt_line(question)?.trim().to_owned())
+}
+
+/// Asks a question whose default is yes. The end of the input, as with Ctrl-D, is no answer.
+///
+/// # Errors
+/// Fails if the terminal cannot be read or written.
+pub fn agrees(question: &str) -> Result<bool, String> {
+    Ok(is_yes_or_default(&prompt_line(question)?))
+}
+
+fn is_yes_or_default(line: &str) -> bool {
+    !line.is_empty() && matches!(line.trim().to_ascii_lowercase().as_str(), "" | "y" | "yes")
+}
+
+fn prompt_line(question: &str) -> Result<String, String> {
     let fail = |e: std::io::Error| format!("ask on the terminal: {e}");
     let mut out = std::io::stdout();
     write!(out, "{question}").and_then(|()| out.flush()).map_err(fail)?;
     let mut line = String::new();
     std::io::Read::take(std::io::stdin().lock(), MAX_ANSWER).read_line(&mut line).map_err(fail)?;
-    Ok(line.trim().to_owned())
+    Ok(line)
 }
 
 /// Prompts for a secret: the input is not echoed.
@@ -97,4 +113,12 @@ pub fn require_consent(has_yes: bool, question: &str) -> Result<(), Failure> {
         return Err(Failure::new(format!("{question}\nNothing was changed. To continue, add --yes")));
     }
     if confirm(false, question)? { Ok(()) } else { Err(Failure::new("Nothing was changed")) }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn end_of_the_input_is_not_the_default_answer() {
+        assert_eq!(["\n", "Y\n", "yes", "n\n", ""].map(super::is_yes_or_default), [true, true, true, false, false]);
+    }
 }

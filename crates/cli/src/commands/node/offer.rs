@@ -13,7 +13,7 @@ use crate::client::query;
 use crate::commands::volume::moving;
 use crate::options::filter;
 use crate::output::human::unsigned_size;
-use crate::terminal::prompt;
+use crate::terminal::agrees;
 
 fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
@@ -74,7 +74,7 @@ pub(super) async fn run(
             let volumes: Vec<&str> = at_risk.get(&name).into_iter().flatten().map(String::as_str).collect();
             if !is_automatic {
                 let question = question(&name, measure(app, node, &volumes).await, from, text(&to["Description"]["Hostname"]));
-                if !matches!(prompt(&question)?.to_ascii_lowercase().as_str(), "" | "y" | "yes") {
+                if !agrees(&question)? {
                     continue;
                 }
             }
