@@ -378,3 +378,18 @@ fn drain_names_the_volumes_of_slots_without_a_task() {
         assert_eq!(idle(&w), expected(None));
     }
 }
+
+#[test]
+fn volumes_without_a_task_are_spread_over_the_other_nodes() {
+    let mut w = Testbed::new(3);
+    [2, 3].into_iter().for_each(|id| w.set_availability(id, Availability::Pause, ""));
+    w.service(4, |s| s.task.container.mounts = vec![mount("pg-{{.Task.Slot}}")]);
+    w.settle();
+    let mut service = (**w.store.service(S).unwrap()).clone();
+    service.spec.mode = ServiceMode::Replicated { replicas: 0 };
+    w.write(vec![Op::PutService(Box::new(service))]);
+    [2, 3].into_iter().for_each(|id| w.set_availability(id, Availability::Active, ""));
+    let slots = crate::idle_slots(&w.store, w.store.node(NodeId(1)).unwrap());
+    let count = |id| slots.iter().filter(|slot| slot.move_to == Some(NodeId(id))).count();
+    assert_eq!([2, 3].map(count), [2, 2], "{slots:?}");
+}
