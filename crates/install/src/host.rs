@@ -115,7 +115,7 @@ pub(super) const GROUP: Command = Command::group(
 );
 
 /// Returns a JSON string, or an empty one for other values.
-fn text(value: &Value) -> &str {
+pub(crate) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 

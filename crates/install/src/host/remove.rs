@@ -38,6 +38,12 @@ pub(super) async fn remove(app: &App, matches: &Matches) -> Result<u8, Failure> 
             )));
         }
     }
+    if !is_lost {
+        let ids: Vec<&str> = nodes.iter().map(|node| text(&node["ID"])).collect();
+        for (node, id) in nodes.iter().zip(&ids) {
+            Handover::expected(members.client, id, &ids).await.map_err(|e| format!("{}: {e}", member::name(node)))?;
+        }
+    }
     let keep_data = matches.on("keep-data");
     let names: Vec<&str> = nodes.iter().map(member::name).collect();
     let is_forced = matches.on("force");
@@ -133,7 +139,7 @@ pub(super) async fn await_empty(members: &Members<'_>, node: &Value) -> Result<(
 async fn uninstall(members: &Members<'_>, node: &Value, keep_data: bool) -> Result<(), String> {
     // Connect first: a host that cannot be reached must not be drained.
     let session = members.connect(node).await?;
-    let handover = Handover::expected(members.client, text(&node["ID"])).await?;
+    let handover = Handover::expected(members.client, text(&node["ID"]), &[]).await?;
     set(members, node, "Availability", "drain").await?;
     await_empty(members, node).await?;
     handover.wait().await?;

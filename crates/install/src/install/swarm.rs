@@ -53,7 +53,8 @@ impl Membership {
     /// Leaves the swarm.
     pub(super) async fn leave(&self, client: &Client, changes: &mut Changes) -> Result<(), Failure> {
         if self.managers > 0 && self.others > 0 {
-            let handover = Handover::expected(client, &self.id).await?;
+            // The swarm ends with its only manager.
+            let handover = if self.managers > 1 { Some(Handover::expected(client, &self.id, &[]).await?) } else { None };
             self.set(client, "Availability", "drain").await?;
             let tasks = query("/tasks", &[("filters", &filter("node", &[&self.id]))]);
             let is_empty = async || {
@@ -65,7 +66,9 @@ impl Membership {
             } else {
                 warn("some tasks of this node could not be moved to other nodes and will be stopped");
             }
-            handover.wait().await?;
+            if let Some(handover) = handover {
+                handover.wait().await?;
+            }
         }
         if self.managers > 1 {
             self.set(client, "Role", "worker").await?;

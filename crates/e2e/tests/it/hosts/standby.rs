@@ -3,7 +3,7 @@
 use skep_e2e::{testbed, that, wait};
 use skep_testkit::{images, skip};
 
-use super::{ok, ssh};
+use super::{fails, ok, ssh};
 use crate::docs::servers::Testbed;
 
 /// Speed of the database's host.
@@ -44,7 +44,10 @@ fn keeps_last_changes(seconds: u64, leave: impl Fn(&mut Testbed, &str)) {
 /// A daemon that leaves the swarm waits for 60 s at most.
 #[test]
 fn removed_host_hands_its_last_changes_to_the_standby() {
-    keeps_last_changes(80, |w, host| drop(ok(w, "node1", &format!("skep host rm --force {host}"))));
+    keeps_last_changes(80, |w, host| {
+        fails(w, "node1", "skep host rm --force node2 node3", &["the standby of pg cannot take over", "Nothing was changed"]);
+        ok(w, "node1", &format!("skep host rm --force {host}"));
+    });
 }
 
 mod long {
