@@ -265,6 +265,9 @@ pub fn service(service: &Value, tasks: &[Value], swarm: Swarm<'_>, names: &Names
     if running > 0 {
         out.extend(volumes::left_directories(service, swarm.nodes, names));
     }
+    if active.is_empty() {
+        out.extend(volumes::away_files(service, swarm.nodes, names));
+    }
     out.extend(volumes::own_files(service, names));
     out.extend(backups::lines(service, now));
     // Tasks that failed before they were started keep their slot until the restart delay is over.

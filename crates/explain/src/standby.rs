@@ -46,7 +46,7 @@ pub(crate) fn protected_volumes<'a>(service: &'a Value, node: &'a str) -> impl I
 }
 
 /// Returns the state of a node if it takes no tasks. A standby stays there while no other node is suitable.
-fn closed_state(node: &Value) -> Option<&'static str> {
+pub(crate) fn closed_state(node: &Value) -> Option<&'static str> {
     match node["Spec"]["Availability"].as_str()? {
         "drain" => Some("drained"),
         "pause" => Some("paused"),

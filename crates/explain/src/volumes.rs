@@ -170,6 +170,23 @@ pub(crate) fn own_files(service: &Value, names: &Names) -> Vec<String> {
     service["OwnVolumes"].as_array().into_iter().flatten().take(MAX_TASKS).map(line).collect()
 }
 
+/// Names the volumes that the next task of a service without tasks would not reach.
+pub(crate) fn away_files(service: &Value, nodes: &[Value], names: &Names) -> Vec<String> {
+    let line = |away: &Value| {
+        let holder = nodes.iter().find(|node| node["ID"] == away["Holder"])?;
+        let state = match text(holder, "/Status/State") {
+            "ready" => crate::standby::closed_state(holder)?,
+            state => state,
+        };
+        let volume = text(away, "/Volume");
+        let node = names.node(text(holder, "/ID"));
+        Some(format!(
+            "  Its volume {volume} is on {node}, which is {state}. The next task waits for it, or starts without its files."
+        ))
+    };
+    service["AwayVolumes"].as_array().into_iter().flatten().take(MAX_TASKS).filter_map(line).collect()
+}
+
 /// Names the directories of a running service that have older files than its volumes.
 pub(crate) fn left_directories(service: &Value, nodes: &[Value], names: &Names) -> Vec<String> {
     let lines = |left: &Value| {

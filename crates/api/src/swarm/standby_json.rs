@@ -35,9 +35,9 @@ pub(crate) fn with_shared(service: &Service, all: &[impl Borrow<Service>]) -> Se
     shown
 }
 
-/// Returns the JSON of a service with its shared standbys and two extra fields. `OwnVolumes` lists the volumes for which it does not use
-/// the recorded files, and `LeftDirectories` lists its directories whose live files are on another node. Only `why` requests this,
-/// because it reads all nodes.
+/// Returns the JSON of a service with its shared standbys and three extra fields. `OwnVolumes` lists the volumes for which it does not use
+/// the recorded files, `LeftDirectories` its directories whose live files are on another node, and `AwayVolumes` those on nodes that accept
+/// no tasks. Only `why` requests this, because it reads all nodes.
 pub(crate) async fn with_volumes(app: &ApiState, service: &Service, show: impl FnOnce(&Service) -> Value) -> Handled<Value> {
     let mounted: BTreeSet<&str> = skep_types::volume::on_node(&service.spec.task.container).collect();
     if mounted.is_empty() {
@@ -54,6 +54,10 @@ pub(crate) async fn with_volumes(app: &ApiState, service: &Service, show: impl F
         all().find_map(|home| Some(json!({"Volume": name, "NodeID": home.id, "Path": home.directory(name)?.path})))
     };
     shown["LeftDirectories"] = mounted.iter().filter_map(left).collect();
+    let closed = all().filter(|node| !node.accepts_tasks());
+    let away = closed.flat_map(|node| mounted.iter().filter_map(|name| node.volumes.get(*name)));
+    let away = away.filter(|record| !record.apart.contains(&service.id));
+    shown["AwayVolumes"] = away.map(|record| json!({"Volume": record.claim.name, "Holder": record.holder})).collect();
     Ok(shown)
 }
 

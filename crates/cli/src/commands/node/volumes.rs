@@ -20,8 +20,6 @@ use crate::terminal::confirm;
 /// Flag of all commands that drain nodes.
 pub const VOLUMES: &str = "--volumes string What to do if services would start elsewhere without the files of their volumes (ask, leave, move, refuse) (default ask)";
 
-const WAIT: &str = "stop and wait, because their volumes are on";
-
 /// Value of the flag.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Policy {
@@ -51,10 +49,36 @@ impl Policy {
 /// Services that lose their files, by the name of the node on which these are.
 pub type Left = BTreeMap<String, BTreeMap<String, BTreeSet<String>>>;
 
+/// The services with volumes on drained nodes.
+#[derive(Default)]
+struct Affected {
+    /// They would start elsewhere without their files.
+    left: Left,
+    /// They would wait, although their volumes can move.
+    waiting: Left,
+    /// They would wait, because no other node suits them.
+    tied: Left,
+}
+
 /// Describes the services whose files are only on these nodes, before the nodes are removed. Returns an empty text if there are none.
 pub async fn describe_risks(app: &App, nodes: &[&Value]) -> Result<String, Failure> {
-    let (left, waiting) = affected(app, nodes, false).await?;
-    Ok(describe(&left) + &list(&waiting, WAIT))
+    let Affected { left, waiting, tied } = affected(app, nodes, false).await?;
+    let mut all = Left::new();
+    for (node, services) in [left, waiting, tied].into_iter().flatten() {
+        add(&mut all, &node, services);
+    }
+    let advice = first_volume(&all).map(|volume| format!("To keep them, first run: skep volume move {volume} NODE"));
+    Ok(list(&all, "lose the current files of their volumes on") + &advice.unwrap_or_default())
+}
+
+fn add(left: &mut Left, node: &str, services: BTreeMap<String, BTreeSet<String>>) {
+    for (service, volumes) in services {
+        left.entry(node.to_owned()).or_default().entry(service).or_default().extend(volumes);
+    }
+}
+
+fn first_volume(left: &Left) -> Option<&String> {
+    left.values().flat_map(BTreeMap::values).flatten().next()
 }
 
 /// Returns the effects of a drain. Docker has no forecasts.
@@ -66,13 +90,12 @@ pub(super) async fn forecast(app: &App, node: &Value, will_return: bool) -> Resu
     })
 }
 
-/// Returns the services at risk, and those that would wait for these nodes although their volumes can move.
-async fn affected(app: &App, nodes: &[&Value], will_return: bool) -> Result<(Left, Left), Failure> {
+async fn affected(app: &App, nodes: &[&Value], will_return: bool) -> Result<Affected, Failure> {
     let client = app.client().await?;
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let services: Vec<Value> = client.get_as("/services").await?;
     let names = Names::new(services.iter().map(|s| (text(&s["ID"]), text(&s["Spec"]["Name"]))), &[]);
-    let (mut left, mut waiting) = (Left::new(), Left::new());
+    let mut found = Affected::default();
     for node in nodes {
         let id = node["ID"].as_str().unwrap_or_default();
         let tasks: Vec<Value> = client.get_as(&query("/tasks", &[("filters", &filter("node", &[id]))])).await?;
@@ -81,24 +104,16 @@ async fn affected(app: &App, nodes: &[&Value], will_return: bool) -> Result<(Lef
         }
         let forecast = forecast(app, node, will_return).await?;
         let host = text(&node["Description"]["Hostname"]);
-        left.insert(host.clone(), left_volumes(id, &tasks, forecast.as_ref(), &names));
+        add(&mut found.left, &host, left_volumes(id, &tasks, forecast.as_ref(), &names));
         // A user who announces the return of a node wants its services to wait.
         let Some(forecast) = forecast.filter(|_| !will_return) else { continue };
-        let tied = tied_volumes(id, &tasks, &services, &forecast, &names);
-        if !tied.is_empty() {
-            warn(list(&Left::from([(host.clone(), tied)]), "stop and wait, because they can only run on").trim_end());
-        }
-        waiting.insert(host.clone(), awaited_volumes(id, &tasks, &forecast, &names));
-        for (found, waits) in [(&mut left, false), (&mut waiting, true)] {
-            for (service, volumes) in idle_volumes(&forecast, waits, &names) {
-                found.entry(host.clone()).or_default().entry(service).or_default().extend(volumes);
-            }
+        add(&mut found.tied, &host, tied_volumes(id, &tasks, &services, &forecast, &names));
+        add(&mut found.waiting, &host, awaited_volumes(id, &tasks, &forecast, &names));
+        for (list, waits) in [(&mut found.left, false), (&mut found.waiting, true)] {
+            add(list, &host, idle_volumes(&forecast, waits, &names));
         }
     }
-    for found in [&mut left, &mut waiting] {
-        found.retain(|_, services| !services.is_empty());
-    }
-    Ok((left, waiting))
+    Ok(found)
 }
 
 /// Describes the services. Returns an empty text if there are none.
@@ -135,7 +150,10 @@ pub async fn may_drain(app: &App, policy: Policy, nodes: &[&Value], will_return:
     if policy == Policy::Leave || app.program == "docker" {
         return Ok(true);
     }
-    let (mut left, mut waiting) = affected(app, nodes, will_return).await?;
+    let Affected { mut left, mut waiting, tied } = affected(app, nodes, will_return).await?;
+    if !tied.is_empty() {
+        warn(list(&tied, "stop and wait, because they can only run on").trim_end());
+    }
     let can_ask = policy == Policy::Ask && std::io::stdin().is_terminal();
     if can_ask || policy == Policy::Move {
         let mut moved = BTreeSet::new();
@@ -143,8 +161,8 @@ pub async fn may_drain(app: &App, policy: Policy, nodes: &[&Value], will_return:
             offer::run(app, services, nodes, policy == Policy::Move, &mut moved).await?;
         }
     }
-    if let Some(volume) = waiting.values().flat_map(BTreeMap::values).flatten().next() {
-        let services = list(&waiting, WAIT);
+    if let Some(volume) = first_volume(&waiting) {
+        let services = list(&waiting, "stop and wait, because their volumes are on");
         warn(&format!("{services}To run them elsewhere: skep volume move {volume} NODE"));
     }
     if left.is_empty() {

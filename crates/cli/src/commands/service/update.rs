@@ -189,8 +189,7 @@ pub(super) async fn scale(app: &App, matches: &Matches) -> Result<u8, Failure> {
         };
         match done.await {
             Ok(number) => {
-                let result =
-                    if number == n { format!("scaled to {n}") } else { format!("has {number} replicas instead of {n}") };
+                let result = if number == n { format!("scaled to {n}") } else { format!("scaled to {number} instead of {n}") };
                 print(&format!("{name} {result}\n"))?;
                 scaled.push(name);
             }

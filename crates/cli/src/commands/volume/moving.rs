@@ -23,10 +23,12 @@ fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-/// The names of the two nodes.
+/// The names in the progress.
 struct Names {
     from: String,
     to: String,
+    /// Empty if the move stops and starts no task.
+    service: String,
 }
 
 pub(super) async fn run(app: &App, matches: &Matches) -> Result<u8, Failure> {
@@ -72,7 +74,13 @@ pub(in crate::commands) async fn carry_out(
     let begun = client.post_as::<MoveStatus>(&path, body).await?;
     let source = node::find(app.client().await?, begun.from.as_str()).await?;
     let host = |node: &Value| text(&node["Description"]["Hostname"]).to_owned();
-    let names = Names { from: host(&source), to: host(target) };
+    let mut names = Names { from: host(&source), to: host(target), service: begun.service.clone() };
+    if !begun.service_id.is_empty() {
+        let service = crate::commands::service::find(app.client().await?, &begun.service_id).await?;
+        if service["Spec"]["Mode"]["Replicated"]["Replicas"] == 0 || skep_explain::is_job(&service["Spec"]) {
+            names.service.clear();
+        }
+    }
     let interrupted = tokio::signal::ctrl_c();
     tokio::pin!(interrupted);
     let mut screen = Screen::new(false);
@@ -117,8 +125,7 @@ async fn follow(client: &Client, path: &str, names: &Names, screen: &mut Screen)
 }
 
 /// Describes the current step.
-fn row(state: &MoveStatus, Names { from, to }: &Names) -> String {
-    let service = state.service.as_str();
+fn row(state: &MoveStatus, Names { from, to, service }: &Names) -> String {
     let volumes = state.volumes.join(", ");
     let error = state.error.as_deref().unwrap_or_default();
     let again = if error.is_empty() { String::new() } else { format!(" Trying again after an error: {error}") };
@@ -155,7 +162,7 @@ mod tests {
 
     #[test]
     fn progress_names_the_service_and_both_nodes() {
-        let names = Names { from: "node1".to_owned(), to: "node3".to_owned() };
+        let names = Names { from: "node1".to_owned(), to: "node3".to_owned(), service: "db".to_owned() };
         let of = |step: &str, error: Value| {
             let mut state = json!({"Step": step, "Service": "db", "Volumes": ["pg"], "Size": 10_200_000, "Sent": 5_200_000});
             state["Error"] = error;

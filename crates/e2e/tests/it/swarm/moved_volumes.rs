@@ -79,13 +79,18 @@ fn drain_and_removal_see_the_volume_of_a_service_without_a_task() {
     let _ = skep(&bed, "service scale db=0").ok();
     skep(&bed, &format!("node update --availability drain --volumes refuse {home}")).fails("db: pg");
     let removal = skep(&bed, &format!("host rm {home}"));
-    assert!(removal.code == 1 && format!("{}{}", removal.out, removal.err).contains("db: pg"), "{removal:?}");
+    let loss = format!("These services lose the current files of their volumes on {home}:\n  db: pg");
+    assert!(removal.code == 1 && format!("{}{}", removal.out, removal.err).contains(&loss), "{removal:?}");
     // The manager does not meet the constraint.
     let _ = skep(&bed, &format!("node update --availability pause {other}")).ok();
     skep(&bed, &format!("node update --availability drain --volumes move {home}")).fails("skep volume move pg NODE");
 
     let _ = skep(&bed, &format!("node update --availability active {other}")).ok();
-    let _ = skep(&bed, &format!("node update --availability drain --volumes move {home}")).ok();
+    let _ = skep(&bed, &format!("node update --availability drain --volumes leave {home}")).ok();
+    let why = skep(&bed, "why db").out;
+    assert!(why.contains(&format!("Its volume pg is on {home}, which is drained")), "{why}");
+    let moved = skep(&bed, &format!("node update --availability drain --volumes move {home}")).ok();
+    assert!(moved.contains(&format!("pg is on {other}.")) && !moved.contains("db "), "{moved}");
     let _ = skep(&bed, "service scale db=1").ok();
     assert_eq!(hash(&bed, other), file);
 }

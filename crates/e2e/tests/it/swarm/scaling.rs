@@ -69,7 +69,7 @@ fn service_grows_and_shrinks_with_its_load() {
     wait("one task without connections", || has("talk", 1));
     wait("three tasks under load", || has("web", 3));
     wait("a task for each ten jobs", || has("reader", 4).and_then(|()| has("client", 3)));
-    assert_eq!(bed.skep("manager", &["service", "scale", "-d", "client=9"]).ok(), "client has 3 replicas instead of 9");
+    assert_eq!(bed.skep("manager", &["service", "scale", "-d", "client=9"]).ok(), "client scaled to 3 instead of 9");
     let why = bed.skep("manager", &["why", "client"]).ok();
     assert!(why.contains("wants 4 tasks, may have 3 (skep.scale.max): value 40, 10 per task."), "{why}");
     let trial = bed.skep("manager", &["service", "scale", "--try", "each=20", "--try", "max=9", "reader"]).ok();
