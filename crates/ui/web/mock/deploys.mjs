@@ -11,8 +11,11 @@ function failed(world) {
   return { ID: "4", State: "failed", StartedAt: at(-400), EndedAt: at(-350), Errors: [Error], Steps };
 }
 
+export function firstDeploys(world) {
+  return world.find("Services", "shop_proxy") ? { shop: failed(world) } : {};
+}
+
 export function latest(world, stack) {
-  world.deploys ??= world.find("Services", "shop_proxy") ? { shop: failed(world) } : {};
   return world.deploys[stack];
 }
 

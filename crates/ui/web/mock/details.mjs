@@ -1,7 +1,6 @@
 // Routes for the details of services and stacks: why, logs, shell, load, history, forecast and changes of services.
 import { latest } from "./deploys.mjs";
 import { fields, LABELS, mounts } from "./features.mjs";
-import { events as swarmEvents } from "./swarm.mjs";
 import { id, now } from "./tables.mjs";
 
 /** Spec of a service as the Engine API returns it, made from its row. */
@@ -84,6 +83,7 @@ function forecast({ world, body }) {
       Moves: tasks.slice(0, -1).map((t, i) => ({ Service: t.Service, Slot: t.Slot, From: t.Node, To: to(i) })),
       Waits: tasks.slice(-1).map((t) => ({ Service: t.Service, Slot: t.Slot, Reason: "8 nodes lack the label disk=ssd" })),
       Idle: [{ Service: "old_import", Volumes: ["import_files"], MoveTo: world.find("Nodes", "worker-1")?.ID }],
+      Standbys: world.hasNoStandby ? [] : [{ To: world.find("Nodes", "m2")?.ID, Volumes: ["shop_pgdata"], FailsOver: true }],
     };
   }
   const s = find(world, body.Service);
@@ -133,7 +133,7 @@ function timeline({ world, url, response }) {
   const [key, name] = service ?? node ?? [];
   const event = (Type, Action, ID, age, Attributes) => ({ Type, Action, Actor: { ID, Attributes }, scope: "swarm", timeNano: Math.round((now() - age) * 1e9) });
   const image = world.find("Services", key)?.Image ?? "";
-  const events = !key ? swarmEvents(world).filter((e) => e.timeNano / 1e9 >= url.searchParams.get("since")) : node ? [
+  const events = !key ? world.events.filter((e) => e.timeNano / 1e9 >= url.searchParams.get("since")) : node ? [
     event("node", "update", key, 7200, { name, "state.new": "down", "state.old": "ready" }),
     event("node", "update", key, 7000, { name, "state.new": "ready", "state.old": "down" }),
   ] : [

@@ -80,8 +80,11 @@ function scaleHistory() {
   return { Start: Math.floor(now()) - 24 * HOUR, Step: 60, Replicas, Targets: [{ Metric: "cpu", Target: 0.35, Averages: load.map((all, i) => all / Replicas[i]) }] };
 }
 
+export function firstVolumes(world) {
+  return isShop(world) ? VOLUMES.map(([Name, node, service]) => ({ Name, NodeID: nodeId(world, node), Services: [service], Constraints: ["node.role==worker"], Copies: [] })) : [];
+}
+
 function records({ world }) {
-  world.volumes ??= isShop(world) ? VOLUMES.map(([Name, node, service]) => ({ Name, NodeID: nodeId(world, node), Services: [service], Constraints: ["node.role==worker"], Copies: [] })) : [];
   return world.volumes;
 }
 

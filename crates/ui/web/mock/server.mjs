@@ -35,6 +35,8 @@ const GATHER = 50;
 /** Starts a mock. Options: `scene`, `state`, `rate`, `port`. Returns `{ url, world, setState, close }`. */
 export async function start(options = {}) {
   const world = SCENES[options.scene ?? "shop"]();
+  // Tests change these, possibly before the page has requested them.
+  Object.assign(world, { events: swarm.firstEvents(world), deploys: deploys.firstDeploys(world), volumes: features.firstVolumes(world) });
   const mock = { world, key: KEY, state: options.state ?? "ok", followers: new Set(), sockets: new Set(), history: [], batch: noChanges() };
   world.onChange = (table, row, gone) => {
     const change = { index: world.index, table, row, gone };

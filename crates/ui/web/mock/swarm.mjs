@@ -15,10 +15,10 @@ function stacks({ world }) {
   });
 }
 
-/** The timeline without a filter. Tests add to `world.events`. */
-export function events(world) {
+/** The timeline without a filter. */
+export function firstEvents(world) {
   const event = (age, Type, Action, Attributes) => ({ Type, Action, Actor: { ID: "id", Attributes }, timeNano: Math.round((now() - age) * 1e9) });
-  world.events ??= !world.find("Services", "shop_proxy") ? [] : [
+  return !world.find("Services", "shop_proxy") ? [] : [
     event(40_000, "volume", "backup_fail", { name: "blog_data", service: "blog_db", error: "the bucket is full <img src=x onerror=alert(1)>" }),
     event(390, "service", "update", { name: "shop_proxy", client: "skep@m1" }),
     event(350, "stack", "deploy_fail", { name: "shop", started: at(-400), author: "ci", error: "job shop_migrate has failed" }),
@@ -26,7 +26,6 @@ export function events(world) {
     event(35, "service", "failover", { name: "shop_db", from: "worker-3", to: "worker-5", missing: "55s" }),
     event(20, "task", "fail", { name: "mail_sync.1", service: "mail_sync", node: "m2", error: "task: non-zero exit (1)" }),
   ];
-  return world.events;
 }
 
 function recovery({ world }) {
