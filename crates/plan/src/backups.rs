@@ -27,9 +27,9 @@ use skep_options::protect;
 use skep_state::{ServiceTag, Store};
 use skep_types::backup::{BackupAttempt, BackupCheck, BackupFailure, BackupItem, BackupSchedule, LastBackup};
 use skep_types::history::STACK_LABEL;
-use skep_types::object::{NodeState, Service, Task, TaskState};
+use skep_types::object::{Node, NodeState, Service, Task, TaskState};
 use skep_types::schedule::{NextRun, OffsetChange};
-use skep_types::spec::{Labels, ServiceMode};
+use skep_types::spec::{Availability, Labels, ServiceMode};
 use skep_types::stored_backup::{BackupInfo, StoredBackup};
 use skep_types::{MoveId, ServiceId, Time};
 use skep_units::text::brief;
@@ -204,10 +204,16 @@ fn repeat_at(store: &Store, service: &Service, settings: &Backup, name: &str, be
 
 /// True if the first backup of a volume is due now, because there are files.
 fn awaits_first(store: &Store, service: &Service, state: &BackupSchedule) -> bool {
-    let has_new = |settings| sources(store, service, settings).keys().any(|name| !state.items.contains_key(name));
-    is_protected(service)
-        && store.options(service.id).backup().is_some_and(has_new)
-        && (is_stopped(service) || store.tasks_of_service(service.id).any(|task| task.status.state == TaskState::Running))
+    let Some(settings) = store.options(service.id).backup().filter(|_| is_protected(service)) else { return false };
+    let sources = sources(store, service, settings);
+    // No task starts on such a node, so its files are complete.
+    let is_closed = |node: &Arc<Node>| node.spec.availability != Availability::Active;
+    let is_parked =
+        |source: &Source| source.node.and_then(|id| store.node(id)).is_some_and(is_closed) && !has_container(source);
+    sources.keys().any(|name| !state.items.contains_key(name))
+        && (is_stopped(service)
+            || store.tasks_of_service(service.id).any(|task| task.status.state == TaskState::Running)
+            || (settings.dump.is_none() && sources.values().all(is_parked)))
 }
 
 /// True if a backup is the first one of only some of its volumes. It follows a deploy, which may have ruined the others, so it must not

@@ -203,6 +203,22 @@ fn first_backup_of_a_task_that_has_just_started_is_repeated_once() {
 }
 
 #[test]
+fn volume_on_a_drained_node_gets_its_first_backup_at_once() {
+    let mut protected = spec("db", &[]);
+    protected.labels.insert(protect::ADDED.to_owned(), TO.to_owned());
+    for (availability, expected) in [(Availability::Active, &[][..]), (Availability::Drain, &[1])] {
+        let mut tables = Tables::new();
+        tables.service(1, protected.clone(), 0);
+        tables.record("db-data", 1);
+        let mut node = Node::clone(tables.store.node(NodeId(1)).expect("exists"));
+        node.spec.availability = availability;
+        tables.write(vec![Op::PutNode(Box::new(node)), Op::DeleteTask(TaskId(1))]);
+        tables.decide(MINUTE);
+        assert_eq!(tables.nodes(), expected);
+    }
+}
+
+#[test]
 fn backup_reads_the_recorded_files_and_not_those_of_a_task() {
     let mut tables = Tables::new();
     tables.service(1, spec("db", &[]), 0);
