@@ -130,7 +130,7 @@ pub struct MoveBody {
     pub repin: bool,
 }
 
-/// A move or restore. As the field `VolumeMove` of a service, it lacks the last three fields.
+/// A move or restore. As the field `VolumeMove` of a service, it lacks the last four fields.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct MoveStatus {
@@ -162,6 +162,9 @@ pub struct MoveStatus {
     /// Bytes that were copied.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sent: Option<u64>,
+    /// The move stops and starts no task: the service is stopped, sleeps or is a job.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_idle: bool,
 }
 
 /// A path of a host.

@@ -10,6 +10,9 @@ use crate::{MoveId, NodeId, Secret, Time};
 
 /// Start of a value of the label `skep.backup.to` that names a node.
 pub const NODE: &str = "node:";
+/// The reason why a rehearsal refuses a backup.
+pub const IN_REHEARSAL: &str =
+    "this swarm is a rehearsal, or its recovery has not ended, so it makes no backups: see skep swarm status";
 /// State of a service's scheduled backups.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct BackupSchedule {

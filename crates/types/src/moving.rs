@@ -341,4 +341,7 @@ pub struct MoveView {
     /// Number of bytes that the source has sent in the current pass.
     #[serde(default)]
     pub sent: u64,
+    /// The move stops and starts no task: the service is stopped, sleeps or is a job.
+    #[serde(default)]
+    pub is_idle: bool,
 }

@@ -33,8 +33,14 @@ pub(crate) fn shown(state: &VolumeMove) -> MoveStatus {
 async fn call(app: &ApiState, request: MoveRequest) -> Handled {
     match app.cluster.call(ControlRequest::MoveVolume(request)).await? {
         ControlResponse::VolumeMove(view) => {
-            let MoveView { state, service, service_name, sent } = *view;
-            let out = MoveStatus { service_id: service.to_string(), service: service_name, sent: Some(sent), ..shown(&state) };
+            let MoveView { state, service, service_name, sent, is_idle } = *view;
+            let out = MoveStatus {
+                service_id: service.to_string(),
+                service: service_name,
+                sent: Some(sent),
+                is_idle,
+                ..shown(&state)
+            };
             Ok(Json(out).into_response())
         }
         other => Err(unexpected(&other)),

@@ -139,9 +139,7 @@ pub(super) async fn await_backup(app: &App) -> Result<(), Failure> {
     loop {
         let report: RecoveryReport = app.unversioned().get_as("/skep/v1/recovery").await?;
         if report.is_rehearsal {
-            return Err(Failure::new(
-                "this swarm is a rehearsal, or its recovery has not ended, so it makes no backups: see skep swarm status",
-            ));
+            return Err(Failure::new(skep_types::backup::IN_REHEARSAL));
         }
         if report.is_current {
             return Ok(());

@@ -25,8 +25,7 @@ pub(super) async fn answer(
     }
     let decide = |store: &Store| -> Result<_, DecisionError> {
         if skep_plan::recovery::is_rehearsal(store) {
-            let cause = "this swarm is a rehearsal, or its recovery has not ended, so it makes no backups";
-            return Err(invalid(format!("back up {volume}: {cause}: see skep swarm status")).into());
+            return Err(invalid(format!("back up {volume}: {}", skep_types::backup::IN_REHEARSAL)).into());
         }
         let (service, _) = scheduled(store, volume, "--to")?;
         let now = shared.clock.now();

@@ -71,16 +71,15 @@ pub(in crate::commands) async fn carry_out(
 ) -> Result<Vec<String>, Failure> {
     let client = app.unversioned();
     let path = format!("/skep/v1/volumes/{}/move", escape(volume));
+    // Once the move has begun, only its own state may end the command.
+    let nodes: Vec<Value> = app.client().await?.get_as("/nodes").await?;
     let begun = client.post_as::<MoveStatus>(&path, body).await?;
-    let source = node::find(app.client().await?, begun.from.as_str()).await?;
     let host = |node: &Value| text(&node["Description"]["Hostname"]).to_owned();
-    let mut names = Names { from: host(&source), to: host(target), service: begun.service.clone() };
-    if !begun.service_id.is_empty() {
-        let service = crate::commands::service::find(app.client().await?, &begun.service_id).await?;
-        if service["Spec"]["Mode"]["Replicated"]["Replicas"] == 0 || skep_explain::is_job(&service["Spec"]) {
-            names.service.clear();
-        }
-    }
+    let names = Names {
+        from: nodes.iter().find(|node| node["ID"] == begun.from).map_or_else(|| begun.from.clone(), host),
+        to: host(target),
+        service: if begun.is_idle { String::new() } else { begun.service.clone() },
+    };
     let interrupted = tokio::signal::ctrl_c();
     tokio::pin!(interrupted);
     let mut screen = Screen::new(false);
