@@ -36,7 +36,9 @@ pub use scale::scale_changes;
 pub use schedule::{is_idle, is_paused, next_run, requested_run};
 pub use standby::without_standby;
 pub use volume_warnings::volume_warnings;
-pub use volumes::{awaited_volumes, has_own_volume, idle_volumes, left_volumes, local_volumes, tied_volumes};
+pub use volumes::{
+    awaited_volumes, blocked_standby, has_own_volume, idle_volumes, left_volumes, local_volumes, slot_volumes, tied_volumes,
+};
 
 /// Start of the warning in `/info` about a full disk.
 pub const FULL_DISK: &str = "WARNING: The disk of ";

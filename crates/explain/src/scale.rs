@@ -9,7 +9,7 @@ use skep_own_api::scale::ReplicaChange;
 use skep_units::date::{Moment, parse, span, split};
 use skep_units::duration;
 
-use crate::{Names, text};
+use crate::{Names, is_asleep, text};
 
 /// A day in nanoseconds.
 const DAY: Moment = 86_400_000_000_000;
@@ -78,7 +78,7 @@ pub(crate) fn lines(service: &Value, running: &[&Value], names: &Names, now: Mom
     }
     let number = service["Spec"]["Mode"]["Replicated"]["Replicas"].as_u64().unwrap_or(1);
     let changes = Vec::<ReplicaChange>::deserialize(&scale["Changes"]).unwrap_or_default();
-    if scale["Asleep"] == true {
+    if is_asleep(service) {
         let mut lines = vec!["  It has no work. A client or new work starts it.".to_owned()];
         lines.extend(scale_changes(&changes, now));
         return lines;

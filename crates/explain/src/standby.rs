@@ -30,19 +30,11 @@ pub(crate) fn has_failed(service: &Value) -> bool {
     rows(service, "Standbys").any(|standby| standby["Error"].is_string())
 }
 
-/// Returns the standbys of a service that would take over from a node.
-fn current<'a>(service: &'a Value, node: &'a str) -> impl Iterator<Item = &'a Value> {
-    rows(service, "Standbys").filter(move |row| row["Primary"] == node && row["State"] == "current" && row["Error"].is_null())
-}
-
 /// Returns the number of a service's tasks that would continue on a standby if a node failed.
 pub(crate) fn protected(service: &Value, node: &str) -> usize {
-    current(service, node).count()
-}
-
-/// Returns the volumes of these tasks.
-pub(crate) fn protected_volumes<'a>(service: &'a Value, node: &'a str) -> impl Iterator<Item = &'a str> {
-    current(service, node).flat_map(|row| rows(row, "Volumes")).filter_map(Value::as_str)
+    rows(service, "Standbys")
+        .filter(|row| row["Primary"] == node && row["State"] == "current" && row["Error"].is_null())
+        .count()
 }
 
 /// Returns the state of a node if it takes no tasks. A standby stays there while no other node is suitable.

@@ -224,19 +224,13 @@ pub fn awaited_volumes(node: &str, tasks: &[Value], forecast: &Forecast, names: 
 
 /// Returns the services that would stop and wait for a drained node because no other one suits them, like [`left_volumes`].
 #[must_use]
-pub fn tied_volumes(
-    node: &str,
-    tasks: &[Value],
-    services: &[Value],
-    forecast: &Forecast,
-    names: &Names,
-) -> BTreeMap<String, BTreeSet<String>> {
+pub fn tied_volumes(node: &str, tasks: &[Value], forecast: &Forecast, names: &Names) -> BTreeMap<String, BTreeSet<String>> {
     // Only a row with a move names its node.
     let waits = |task: &Value| forecast.waits.iter().any(|row| task["ServiceID"] == row.service_id() && row.move_to.is_none());
-    // A standby takes over from a drained node, which the forecast does not simulate.
-    let copied: BTreeSet<&str> = services.iter().flat_map(|service| crate::standby::protected_volumes(service, node)).collect();
+    let copied: BTreeSet<&String> =
+        forecast.standbys.iter().filter(|row| row.reason.is_none()).flat_map(|row| &row.volumes).collect();
     let mut tied = volumes_of(node, tasks, names, waits);
-    tied.retain(|_, volumes| volumes.iter().any(|name| !copied.contains(name.as_str())));
+    tied.retain(|_, volumes| volumes.iter().any(|name| !copied.contains(name)));
     tied
 }
 
@@ -249,6 +243,12 @@ pub fn idle_volumes(forecast: &Forecast, waits: bool, names: &Names) -> BTreeMap
         found.entry(names.service(row.service_id()).to_owned()).or_default().extend(row.volumes.iter().cloned());
     }
     found
+}
+
+/// Says why a standby does not take over from a drained node. `row` is one of the forecast's `Standbys`.
+#[must_use]
+pub fn blocked_standby(row: &TaskEffect) -> Option<String> {
+    Some(format!("the standby of {} cannot take over ({})", crate::listed(&row.volumes), row.reason.as_ref()?))
 }
 
 /// True if a row of a forecast has the service and the node of a task.
@@ -271,12 +271,18 @@ fn volumes_of(node: &str, tasks: &[Value], names: &Names, keep: impl Fn(&Value) 
 
 /// Returns the names under which commands find the volumes of a task. Placeholders other than those of its slot and service remain.
 fn task_volumes(task: &Value, service: &str) -> Vec<String> {
+    slot_volumes(&task["Spec"], text(task, "/ServiceID"), service, task["Slot"].as_u64().unwrap_or(0))
+}
+
+/// The same for a slot of the service with this task template, ID and name.
+#[must_use]
+pub fn slot_volumes(template: &Value, id: &str, service: &str, slot: u64) -> Vec<String> {
     let spec = ServiceSpec { name: service.to_owned(), ..ServiceSpec::default() };
     let expanded = |name: &str| {
-        let of = |place| slot_name(&spec, text(task, "/ServiceID"), name, task["Slot"].as_u64().unwrap_or(0), place);
+        let of = |place| slot_name(&spec, id, name, slot, place);
         of("a").filter(|own| of("b").as_ref() == Some(own)).unwrap_or_else(|| name.to_owned())
     };
-    local_volumes(&task["Spec"]).into_iter().map(expanded).collect()
+    local_volumes(template).into_iter().map(expanded).collect()
 }
 
 #[cfg(test)]

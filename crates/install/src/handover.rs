@@ -6,7 +6,8 @@ use std::time::Duration;
 use serde_json::Value;
 use skep_cli::client::Client;
 use skep_cli::output::warn;
-use skep_explain::listed;
+use skep_explain::{blocked_standby, listed};
+use skep_own_api::forecast::{Forecast, ForecastBody};
 use skep_own_api::volumes::SwarmVolume;
 
 use crate::host::{text, wait_until};
@@ -22,10 +23,10 @@ pub(crate) struct Handover<'a> {
 }
 
 impl<'a> Handover<'a> {
-    /// Call it before the drain. `leaving` are the IDs of further nodes that are removed. Fails if a standby cannot take over.
-    pub(crate) async fn expected(client: &'a Client, node: &'a str, leaving: &[&str]) -> Result<Self, String> {
-        let list = async |path| client.get_as::<Vec<Value>>(path).await.map_err(|e| format!("find the standbys: {e}"));
-        let volumes = with_standby(&list("/services").await?, &list("/nodes").await?, node, leaving)?;
+    /// Call it before the drain. `leaving` are all nodes that are removed. Fails if a standby cannot take over.
+    pub(crate) async fn expected(client: &'a Client, node: &'a str, leaving: &[Value]) -> Result<Self, String> {
+        let forecast = client.post_as::<Forecast>("/skep/v1/forecast", &ForecastBody::drain(node, false)).await;
+        let volumes = with_standby(forecast.map_err(|e| format!("find the standbys: {e}"))?, leaving)?;
         Ok(Self { client, node, volumes })
     }
 
@@ -54,32 +55,21 @@ impl<'a> Handover<'a> {
     }
 }
 
-/// Returns the volumes of a node that have a standby. An outdated one counts too, because it catches up first.
-fn with_standby(services: &[Value], nodes: &[Value], node: &str, leaving: &[&str]) -> Result<BTreeSet<String>, String> {
-    let standbys = services.iter().filter_map(|service| service["Standbys"].as_array()).flatten();
+/// Returns the volumes that standbys take over, by the forecast of the drain.
+fn with_standby(forecast: Forecast, leaving: &[Value]) -> Result<BTreeSet<String>, String> {
     let mut all = BTreeSet::new();
-    for standby in standbys.filter(|standby| standby["Primary"] == node) {
-        let volumes: Vec<String> =
-            standby["Volumes"].as_array().into_iter().flatten().map(|name| text(name).to_owned()).collect();
-        let other = nodes.iter().find(|other| other["ID"] == standby["Node"]).unwrap_or(&Value::Null);
-        let host = text(&other["Description"]["Hostname"]);
-        let first = volumes.first().map_or("", String::as_str);
-        let cause = match (text(&other["Status"]["State"]), text(&other["Spec"]["Availability"])) {
-            _ if leaving.contains(&text(&other["ID"])) => "is removed as well".to_owned(),
-            ("ready", "active") if standby["Error"].is_null() => {
-                all.extend(volumes);
-                continue;
-            }
-            ("ready", "active") => format!("has an error ({})", text(&standby["Error"])),
-            ("ready", "drain") => "is drained".to_owned(),
-            ("ready", _) => "is paused".to_owned(),
-            _ => "is not ready".to_owned(),
-        };
-        return Err(format!(
-            "the standby of {} cannot take over, because {host} {cause}. Nothing was changed: first run `skep volume move {first} NODE`, or \
-             remove the label skep.volume.copies of the service to give up the files",
-            listed(&volumes)
-        ));
+    for mut standby in forecast.standbys {
+        if let Some(node) = leaving.iter().find(|node| node["ID"].as_str() == standby.to.as_deref()) {
+            standby.reason = Some(format!("{} is removed as well", text(&node["Description"]["Hostname"])));
+        }
+        if let Some(problem) = blocked_standby(&standby) {
+            return Err(format!(
+                "{problem}, so this host was not changed: first run `skep volume move {} NODE`, or remove the label skep.volume.copies of \
+                 the service to give up the files",
+                standby.volumes.first().map_or("", String::as_str)
+            ));
+        }
+        all.extend(standby.volumes);
     }
     Ok(all)
 }
@@ -92,20 +82,16 @@ mod tests {
 
     #[test]
     fn node_stays_unless_its_standbys_can_take_over() {
-        let of = |state: &str, availability: &str, error: Option<&str>, leaving: &[&str]| {
-            let standby = json!({"Primary": "a", "Node": "b", "Volumes": ["pg"], "State": "outdated", "Error": error});
-            let services = [json!({"Standbys": [standby, {"Primary": "c", "Node": "a", "Volumes": ["other"]}]}), json!({})];
-            let spec = json!({"Availability": availability});
-            let node = json!({"ID": "b", "Description": {"Hostname": "node2"}, "Status": {"State": state}, "Spec": spec});
-            with_standby(&services, &[node], "a", leaving)
+        let of = |reason: Option<&str>, leaving: &str| {
+            let forecast = json!({"Standbys": [{"From": "a", "To": "b", "Volumes": ["pg"], "Reason": reason}]});
+            with_standby(
+                serde_json::from_value(forecast).unwrap(),
+                &[json!({"ID": leaving, "Description": {"Hostname": "node2"}})],
+            )
         };
-        assert_eq!(of("ready", "active", None, &["a"]), Ok(["pg".to_owned()].into()));
-        for (result, cause) in [
-            (of("down", "active", None, &[]), "node2 is not ready"),
-            (of("ready", "drain", None, &[]), "node2 is drained"),
-            (of("ready", "active", Some("full"), &[]), "node2 has an error (full)"),
-            (of("ready", "active", None, &["a", "b"]), "node2 is removed as well"),
-        ] {
+        assert_eq!(of(None, "a"), Ok(["pg".to_owned()].into()));
+        for (result, cause) in [(of(Some("node2: down"), "a"), "(node2: down)"), (of(None, "b"), "(node2 is removed as well)")]
+        {
             assert!(result.as_ref().is_err_and(|e| e.contains(cause) && e.contains("volume move pg NODE")), "{result:?}");
         }
     }

@@ -1,7 +1,7 @@
 //! Forecasts: simulates a change on a copy of the tables. Nothing is written.
 
 use skep_options::DRAIN;
-use skep_plan::{Baseline, idle_slots};
+use skep_plan::{Baseline, idle_slots, standbys_of};
 use skep_state::{Op, Store, Transaction};
 use skep_types::Time;
 use skep_types::control::{Code, ControlError};
@@ -38,11 +38,13 @@ impl Manager {
             let ids = &mut || clock.new_id();
             let unchanged = Baseline::new(&store, now, ids);
             let effects = |change: &Vec<Op>| {
-                let idle = match &change[..] {
-                    [Op::PutNode(node)] if node.spec.availability == Availability::Drain => idle_slots(&store, node),
+                let of_drain = match &change[..] {
+                    [Op::PutNode(node)] if node.spec.availability == Availability::Drain => {
+                        [idle_slots(&store, node), standbys_of(&store, node)].concat()
+                    }
                     _ => Vec::new(),
                 };
-                unchanged.forecast(change, now, ids).map(|effects| [effects, idle].concat())
+                unchanged.forecast(change, now, ids).map(|effects| [effects, of_drain].concat())
             };
             changes.iter().map(effects).collect::<Result<Vec<_>, _>>()
         };

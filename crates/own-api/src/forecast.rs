@@ -66,6 +66,10 @@ pub struct Forecast {
     /// For a drain: slots that have files on the node, but no task, such as those of sleeping services and of scheduled jobs.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub idle: Vec<TaskEffect>,
+    /// For a drain: the standbys of the node's volumes, on the node `To`. One with `FailsOver` takes over at once, one with a `Reason` does
+    /// not, and the others must catch up first. Until then, their tasks wait.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub standbys: Vec<TaskEffect>,
 }
 
 /// A task that starts or waits.
@@ -88,7 +92,7 @@ pub struct TaskEffect {
     /// Volumes whose files stay behind when the task leaves a drained, removed or lost node.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<String>,
-    /// Reason why it waits.
+    /// Reason why it waits, or why a standby does not take over.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// A node to which the volumes that it waits for can move.

@@ -5,6 +5,7 @@
 //! an update that takes hours is simulated within milliseconds.
 
 mod idle;
+mod standbys;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,6 +21,7 @@ use skep_types::{NodeId, ServiceId, TaskId, Time};
 
 use crate::{Dirty, Due, placement, plan, standby, volume};
 pub use idle::idle_slots;
+pub use standbys::standbys_of;
 
 /// Simulated time. Nearly all updates are shorter. For longer ones, the forecast shows the beginning.
 const MAX_TIME: Duration = Duration::from_secs(12 * 3600);

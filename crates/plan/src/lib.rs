@@ -67,7 +67,7 @@ use skep_types::{NodeId, ServiceId, Time};
 
 pub use dirty::Dirty;
 use draft::Draft;
-pub use forecast::{Baseline, forecast, idle_slots};
+pub use forecast::{Baseline, forecast, idle_slots, standbys_of};
 pub use restart::{MOVING, should_restart};
 pub use rolling_update::{endpoints_compatible, needs_no_update, next_revision};
 

@@ -30,7 +30,7 @@ use crate::draft::Draft;
 pub(crate) use beside::must_make_room;
 use filter::Group;
 pub use missing::by_reason;
-pub(crate) use missing::missing;
+pub(crate) use missing::{lasting_refusal, missing};
 pub(crate) use moves::{Move, next_move};
 use needs::NodeNeeds;
 pub use needs::{Needs, Occupants};

@@ -178,10 +178,15 @@ fn sleeps(service: &Service, slot: u64) -> bool {
     slot == 1 && service.is_asleep()
 }
 
+/// True if a slot has a task, or gets one with the next client.
+pub(crate) fn needs_node(store: &Store, service: &Service, slot: u64) -> bool {
+    desired_task(store, service, slot).is_some() || sleeps(service, slot)
+}
+
 /// True if the slot of a standby needs a node, and could run on the one with the copy.
 fn can_take_over(store: &Store, service: &Service, standby: &Standby) -> bool {
     !is_moving(store, standby)
-        && (desired_task(store, service, standby.slot).is_some() || sleeps(service, standby.slot))
+        && needs_node(store, service, standby.slot)
         && store.node(standby.node).is_some_and(|node| could_run(store, service, node))
 }
 
@@ -257,7 +262,7 @@ fn choose(store: &Store, service: &Service, slot: u64, primary: NodeId) -> Optio
 }
 
 /// True if the files of a standby's primary are being copied to another node, which does not use them yet.
-fn is_moving(store: &Store, standby: &Standby) -> bool {
+pub(crate) fn is_moving(store: &Store, standby: &Standby) -> bool {
     standby.volumes.iter().any(|name| in_progress(store, name).is_some_and(|(_, state)| state.from == standby.primary))
 }
 

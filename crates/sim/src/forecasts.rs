@@ -79,7 +79,9 @@ fn expected(effects: &[TaskForecast], task: &Task, has_files: bool) -> Option<Fa
         ForecastOutcome::Runs(_) => Fate::Runs,
         // The forecast says that the managers move its files first.
         ForecastOutcome::Waits(_) if effect.follows => Fate::Runs,
-        ForecastOutcome::Waits(_) | ForecastOutcome::Stops | ForecastOutcome::Idle(_) => Fate::Waits,
+        ForecastOutcome::Waits(_) | ForecastOutcome::Stops | ForecastOutcome::Idle(_) | ForecastOutcome::Standby { .. } => {
+            Fate::Waits
+        }
     })
 }
 

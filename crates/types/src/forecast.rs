@@ -83,6 +83,15 @@ pub enum ForecastOutcome {
     Waits(String),
     /// The slot has no task on the drained node, only the files of these volumes.
     Idle(Vec<String>),
+    /// The volumes of the slot on the drained node have a standby. Its task has another effect, which holds until the takeover.
+    Standby {
+        /// The node with the copy.
+        node: NodeId,
+        /// Names of the volumes.
+        volumes: Vec<String>,
+        /// The reason why it does not take over.
+        obstacle: Option<String>,
+    },
 }
 
 /// The effect of a change on one slot of a service.

@@ -6822,22 +6822,16 @@ function leaving(node, records, forecast, serviceName) {
 }
 // src/volumes/drain.tsx
 async function find(node) {
-	const [services, records, forecast] = await again(() => Promise.all([
-		get("/services"),
-		get("/skep/v1/swarm-volumes"),
-		call("POST", "/skep/v1/forecast", {
-			Node: node.ID,
-			Availability: "drain"
-		})
-	]));
-	const others = targets(store.Nodes.values(), node.ID);
-	const standbys = services.flatMap((s) => s.Standbys ?? []).filter((s) => s.State === "current" && !s.Error && others.some((n) => n.ID === s.Node));
+	const [records, forecast] = await again(() => Promise.all([get("/skep/v1/swarm-volumes"), call("POST", "/skep/v1/forecast", {
+		Node: node.ID,
+		Availability: "drain"
+	})]));
 	return leaving(node, records, forecast, (id) => store.Services.get(id)?.Name ?? id).map((one) => {
-		const standby = standbys.find((s) => s.Volumes.includes(one.volume));
-		return standby && node.State === "ready" ? {
+		const standby = forecast.Standbys?.find((s) => s.FailsOver && s.Volumes.includes(one.volume));
+		return standby ? {
 			...one,
 			to: "",
-			standby: standby.Node
+			standby: standby.To
 		} : one;
 	});
 }

@@ -157,6 +157,14 @@ pub(crate) fn shown(effects: &[TaskForecast]) -> Forecast {
                 fails_over: effect.fails_over,
                 ..row
             }),
+            ForecastOutcome::Standby { node, volumes, obstacle } => out.standbys.push(TaskEffect {
+                from,
+                to: Some(node.to_string()),
+                volumes: volumes.clone(),
+                reason: obstacle.clone(),
+                fails_over: effect.fails_over,
+                ..row
+            }),
             ForecastOutcome::Waits(reason) => {
                 let move_to = effect.move_to.map(|node| node.to_string());
                 out.waits.push(TaskEffect {

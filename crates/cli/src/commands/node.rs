@@ -356,7 +356,7 @@ async fn update(app: &App, matches: &Matches) -> Result<u8, Failure> {
         warn_about_two_managers(client).await;
     }
     if matches.on("wait") && node["Spec"]["Availability"] == "drain" {
-        return drain::wait(client, &node).await;
+        return drain::wait(app, &node).await;
     }
     Ok(0)
 }

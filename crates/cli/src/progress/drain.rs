@@ -1,19 +1,23 @@
 //! `node update --availability drain --wait`: waits until a drained node has no active tasks, and its standbys have their last changes.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::Value;
+use skep_explain::blocked_standby;
+use skep_options::DRAIN;
+use skep_own_api::forecast::Forecast;
 
 use super::show::Screen;
-use crate::app::Failure;
-use crate::client::{Client, query};
+use crate::app::{App, Failure};
+use crate::client::query;
+use crate::commands::node::volumes::forecast;
 use crate::options::filter;
-use crate::output::print;
+use crate::output::{print, warn};
 
 /// Interval between two queries of the node's tasks.
 const POLL: Duration = Duration::from_millis(200);
-/// Time within which the managers begin the takeovers from a drained node, or continue them with a standby that has caught up.
-const DECISION: Duration = Duration::from_secs(3);
+/// Interval between two forecasts, which cost the manager more.
+const FORECAST_POLL: Duration = Duration::from_millis(500);
 
 /// Counts the tasks that have not ended.
 pub fn active_tasks(tasks: &[Value]) -> usize {
@@ -29,54 +33,50 @@ fn drained(tasks: &[Value]) -> String {
     }
 }
 
-/// Counts the standbys that still need the files of a node. One with an error does not take over, and `skep why` names it.
-fn takeovers(services: &[Value], nodes: &[Value], node: &str, may_begin: bool) -> usize {
-    let is_ready = |id: &Value| nodes.iter().any(|other| other["ID"] == *id && other["Status"]["State"] == "ready");
-    let standbys = services.iter().filter_map(|service| service["Standbys"].as_array()).flatten();
-    let is_open = |standby: &&Value| match standby["State"].as_str() {
-        // A takeover passes through this state if its copy delays the heartbeats.
-        Some("outdated") => is_ready(&standby["Primary"]) && is_ready(&standby["Node"]),
-        Some("current") => may_begin,
-        _ => true,
-    };
-    standbys.filter(|standby| standby["Primary"] == node && standby["Error"].is_null()).filter(is_open).count()
+/// Counts the standbys that still need the files of a drained node.
+fn takeovers(forecast: &Forecast) -> usize {
+    forecast.standbys.iter().filter(|row| row.reason.is_none()).count()
 }
 
 /// Waits until a node can be switched off. Ctrl-C stops the wait, but the node is still drained.
 ///
 /// # Errors
 /// Fails if the daemon cannot be reached.
-pub async fn wait(client: &Client, node: &Value) -> Result<u8, Failure> {
-    let id = node["ID"].as_str().unwrap_or_default();
-    let path = query("/tasks", &[("filters", &filter("node", &[id]))]);
+pub async fn wait(app: &App, node: &Value) -> Result<u8, Failure> {
+    let client = app.client().await?;
+    let path = query("/tasks", &[("filters", &filter("node", &[node["ID"].as_str().unwrap_or_default()]))]);
     let mut screen = Screen::new(false);
-    let mut busy = Instant::now();
     loop {
-        let tasks = client.call("GET", &path, None).await?;
-        let active_tasks = active_tasks(tasks.as_array().map(Vec::as_slice).unwrap_or_default());
-        let list = async |path| if active_tasks == 0 { client.get_as(path).await } else { Ok(Vec::new()) };
-        let (services, nodes) = (list("/services").await?, list("/nodes").await?);
-        if takeovers(&services, &nodes, id, false) > 0 {
-            busy = Instant::now();
-        }
-        let takeovers = takeovers(&services, &nodes, id, busy.elapsed() < DECISION);
-        if active_tasks + takeovers == 0 {
-            // Only the containers of the swarm socket are hidden without this parameter.
-            let all = client.call("GET", &format!("{path}&all=1"), None).await?;
-            screen.rows(&[drained(all.as_array().map(Vec::as_slice).unwrap_or_default())])?;
-            return Ok(0);
-        }
-        screen.rows(&[match active_tasks {
-            0 => format!("draining: {takeovers} standbys get the last changes"),
-            _ => format!("draining: {active_tasks} tasks left"),
-        }])?;
+        let active_tasks = active_tasks(&client.get_as::<Vec<Value>>(&path).await?);
+        let (row, pause) = if active_tasks > 0 {
+            (format!("draining: {active_tasks} tasks left"), POLL)
+        } else {
+            let forecast = forecast(app.unversioned(), node, false).await?.unwrap_or_default();
+            match takeovers(&forecast) {
+                0 => {
+                    // Only the containers of the swarm socket are hidden without this parameter.
+                    screen.rows(&[drained(&client.get_as::<Vec<Value>>(&format!("{path}&all=1")).await?)])?;
+                    warn_about_standbys(node, &forecast);
+                    return Ok(0);
+                }
+                count => (format!("draining: {count} standbys get the last changes"), FORECAST_POLL),
+            }
+        };
+        screen.rows(&[row])?;
         tokio::select! {
-            () = tokio::time::sleep(POLL) => {}
+            () = tokio::time::sleep(pause) => {}
             _ = tokio::signal::ctrl_c() => {
                 print("Operation continuing in background.\n")?;
                 return Ok(0);
             }
         }
+    }
+}
+
+/// Names the standbys that have not taken over, unless the user has announced the return of the node.
+fn warn_about_standbys(node: &Value, forecast: &Forecast) {
+    if node["Spec"]["Labels"][DRAIN] != "return" {
+        forecast.standbys.iter().filter_map(blocked_standby).for_each(|text| warn(&format!("WARNING: {text}: see skep why")));
     }
 }
 
@@ -88,23 +88,8 @@ mod tests {
 
     #[test]
     fn node_is_needed_until_its_standbys_have_taken_over() {
-        let with_node = |node: &str, state: &str, error: Option<&str>, may_begin| {
-            let standbys =
-                json!([{"Primary": "n1", "Node": "n3", "State": state, "Error": error}, {"Primary": "n2", "State": state}]);
-            let nodes = [("n1", "ready"), ("n3", node)].map(|(id, state)| json!({"ID": id, "Status": {"State": state}}));
-            takeovers(&[json!({"Standbys": standbys}), json!({})], &nodes, "n1", may_begin)
-        };
-        let count = |state, error, may_begin| with_node("ready", state, error, may_begin);
-        assert_eq!(count("outdated", None, false), 1);
-        assert_eq!([count("taking-over", None, false), count("current", None, true)], [1, 1]);
-        assert_eq!(
-            [
-                count("taking-over", Some("full"), true),
-                count("current", None, false),
-                with_node("down", "outdated", None, true)
-            ],
-            [0; 3]
-        );
+        let count = |standby| takeovers(&serde_json::from_value(json!({"Standbys": [standby]})).unwrap());
+        assert_eq!([json!({"FailsOver": true}), json!({}), json!({"Reason": "n3: down"})].map(count), [1, 1, 0]);
     }
 
     #[test]

@@ -39,9 +39,10 @@ pub(super) async fn remove(app: &App, matches: &Matches) -> Result<u8, Failure> 
         }
     }
     if !is_lost {
-        let ids: Vec<&str> = nodes.iter().map(|node| text(&node["ID"])).collect();
-        for (node, id) in nodes.iter().zip(&ids) {
-            Handover::expected(members.client, id, &ids).await.map_err(|e| format!("{}: {e}", member::name(node)))?;
+        for node in &nodes {
+            Handover::expected(members.client, text(&node["ID"]), &nodes)
+                .await
+                .map_err(|e| format!("{}: {e}", member::name(node)))?;
         }
     }
     let keep_data = matches.on("keep-data");
@@ -139,6 +140,7 @@ pub(super) async fn await_empty(members: &Members<'_>, node: &Value) -> Result<(
 async fn uninstall(members: &Members<'_>, node: &Value, keep_data: bool) -> Result<(), String> {
     // Connect first: a host that cannot be reached must not be drained.
     let session = members.connect(node).await?;
+    // The question, and the removal of earlier hosts, may have taken minutes.
     let handover = Handover::expected(members.client, text(&node["ID"]), &[]).await?;
     set(members, node, "Availability", "drain").await?;
     await_empty(members, node).await?;

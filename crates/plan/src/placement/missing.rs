@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use skep_state::Store;
-use skep_types::object::{Node, NodeState, Task, TaskState};
+use skep_types::object::{Node, NodeState, Service, Task, TaskState};
 use skep_types::reason::Wait;
 use skep_types::spec::Availability;
 use skep_types::volume_record::Remedy;
@@ -62,10 +62,25 @@ pub(crate) fn missing(store: &Store, task: &Task) -> String {
     if lines.is_empty() { known() } else { lines.join("; ") }
 }
 
+/// Returns what prevents a node from running the next task of a service. Leaves out what passes within seconds: a node that is busy, or
+/// that a new leader has not heard yet.
+pub(crate) fn lasting_refusal(store: &Store, service: &Service, node: &Node) -> Vec<String> {
+    let refusal = if node.state == NodeState::Unknown { closure(node) } else { refusal(node) };
+    let lacks = || {
+        let group = Group::with_ports(store, service.id, service.revision, &service.ports);
+        group.map(|group| group.lacks(store, node)).unwrap_or_default()
+    };
+    refusal.or(node.description.is_outdated().then_some("must be upgraded")).map_or_else(lacks, |text| vec![text.to_owned()])
+}
+
 /// Returns the reason why a node accepts no tasks at all.
 fn refusal(node: &Node) -> Option<&'static str> {
+    if node.state == NodeState::Ready { closure(node) } else { Some(node.state.as_str()) }
+}
+
+/// The same, if a user has closed it.
+fn closure(node: &Node) -> Option<&'static str> {
     match node.spec.availability {
-        _ if node.state != NodeState::Ready => Some(node.state.as_str()),
         Availability::Active => None,
         Availability::Pause => Some("paused"),
         Availability::Drain => Some("drained"),

@@ -37,7 +37,7 @@ pub fn add_effects(plan: &mut StackPlan, tables: &Store, forecast: &[TaskForecas
                 effects.reason.clone_from(reason);
                 effects.is_separated |= task.needs_files;
             }
-            ForecastOutcome::Stops | ForecastOutcome::Idle(_) => {}
+            ForecastOutcome::Stops | ForecastOutcome::Idle(_) | ForecastOutcome::Standby { .. } => {}
         }
     }
     for service in own.into_values().filter(|service| !service.effects.nodes.is_empty()) {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use skep_options::ServiceOptions;
 use skep_options::standby::{COPIES, FREEZE, INTERVAL, MAX_AGE};
 use skep_types::directory::HostDirectory;
+use skep_types::forecast::ForecastOutcome;
 use skep_types::stamp::{NodeVolume, Stamp, VolumeFiles};
 use skep_types::standby::{CopyAge, Standby, StandbyReport, StandbyStep, StepRequest};
 
@@ -19,9 +20,16 @@ fn with_standby(spec: &mut ServiceSpec, volume: &str) {
 impl Testbed {
     /// A database on one of some nodes, whose standby is current.
     fn protected(nodes: u128) -> Self {
+        Self::protected_with(nodes, |_| {})
+    }
+
+    fn protected_with(nodes: u128, edit: fn(&mut ServiceSpec)) -> Self {
         let mut w = Self::new(nodes);
         (1..=nodes).for_each(|id| w.node(id, |n| n.addr = Some([10, 9, 0, id as u8].into())));
-        w.service(1, |spec| with_standby(spec, "pg"));
+        w.service(1, |spec| {
+            with_standby(spec, "pg");
+            edit(spec);
+        });
         w.settle();
         w.follow(&StandbyReports::new());
         w.request(w.standby().primary, StepRequest::MarkCurrent, 0);
@@ -105,6 +113,46 @@ fn drain_relies_only_on_a_standby_that_can_take_over() {
     assert_eq!(open(&w), [true]);
     w.node(old.node.0, |n| n.spec.availability = Availability::Pause);
     assert_eq!(open(&w), [false]);
+}
+
+#[test]
+fn forecast_of_a_drain_agrees_with_the_takeover() {
+    type Change = fn(&mut Testbed, &Standby);
+    let cases: [(Change, Option<&str>); 6] = [
+        (|_, _| {}, None),
+        (|w, old| w.node(old.node.0, |n| n.spec.availability = Availability::Pause), Some(": paused")),
+        (|w, old| w.mark(old.node, NodeState::Down), Some(": down")),
+        (|w, old| w.node(old.primary.0, |n| drop(n.spec.labels.insert("skep.drain".into(), "return".into()))), Some("=return")),
+        (|w, old| w.node(old.node.0, |n| n.description.memory = 1), Some("memory")),
+        (|w, old| w.node(old.node.0, |n| drop(n.spec.labels.insert("slow".into(), "yes".into()))), Some("node.labels.slow")),
+    ];
+    for (change, expected) in cases {
+        let mut w = Testbed::protected_with(3, |spec| {
+            spec.task.resources.reserve_memory = 1 << 20;
+            spec.task.placement.constraints = vec!["node.labels.slow!=yes".into()];
+        });
+        let old = w.standby();
+        change(&mut w, &old);
+        let mut drained = Node::clone(w.store.node(old.primary).unwrap());
+        drained.spec.availability = Availability::Drain;
+        let [row] = &crate::standbys_of(&w.store, &drained)[..] else { panic!("one standby") };
+        let ForecastOutcome::Standby { obstacle, .. } = &row.outcome else { panic!("{row:?}") };
+        assert_eq!((obstacle.is_none(), row.fails_over), (expected.is_none(), expected.is_none()), "{row:?}");
+        assert!(obstacle.as_deref().unwrap_or_default().contains(expected.unwrap_or_default()), "{row:?}");
+        w.node(old.primary.0, |n| n.spec.availability = Availability::Drain);
+        w.follow(&StandbyReports::new());
+        assert_eq!(w.standby().step == StandbyStep::TakingOver, expected.is_none(), "{row:?}");
+    }
+}
+
+#[test]
+fn new_leader_still_expects_a_takeover() {
+    let mut w = Testbed::protected(3);
+    let old = w.standby();
+    w.node(old.primary.0, |n| n.spec.availability = Availability::Drain);
+    [old.primary, old.node].into_iter().for_each(|node| w.mark(node, NodeState::Unknown));
+    let rows = crate::standbys_of(&w.store, w.store.node(old.primary).unwrap());
+    assert!(matches!(rows[0].outcome, ForecastOutcome::Standby { obstacle: None, .. }), "{rows:?}");
 }
 
 #[test]

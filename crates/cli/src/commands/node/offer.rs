@@ -1,8 +1,9 @@
 //! Before a node is drained: moves the volumes of its services to the nodes on which their tasks will run.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
+use skep_explain::slot_volumes;
 use skep_own_api::forecast::{Forecast, TaskEffect};
 use skep_own_api::volumes::{MoveBody, NodeVolume};
 use skep_types::reason::Reason;
@@ -19,12 +20,20 @@ fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-/// Returns the node on which the tasks of a service will run, if the planner has chosen one. `forecast` is that of the drained node.
-fn target<'a>(forecast: &'a Forecast, service: &Value) -> Option<&'a str> {
-    let is_own = |row: &&TaskEffect| service["ID"] == row.service_id();
-    let moves = forecast.moves.iter().filter(is_own).filter_map(|row| row.to.as_deref());
-    let proposals = forecast.waits.iter().chain(&forecast.idle).filter(is_own).filter_map(|row| row.move_to.as_deref());
-    moves.chain(proposals).find(|to| !to.is_empty())
+fn host(node: &Value) -> &str {
+    text(&node["Description"]["Hostname"])
+}
+
+/// Returns the node that the planner has chosen for a volume of a service, and all volumes of the slot. `forecast` is that of the drained
+/// node.
+fn target<'a>(forecast: &'a Forecast, service: &Value, volume: &str) -> Option<(&'a str, Vec<String>)> {
+    let (id, spec) = (text(&service["ID"]), &service["Spec"]);
+    let of_slot = |row: &TaskEffect| slot_volumes(&spec["TaskTemplate"], id, text(&spec["Name"]), row.slot);
+    let own = |rows: &'a [TaskEffect]| rows.iter().filter(move |row| row.service_id() == id);
+    let moves = own(&forecast.moves).filter_map(|row| Some((row.to.as_deref()?, of_slot(row))));
+    let waits = own(&forecast.waits).filter_map(|row| Some((row.move_to.as_deref()?, of_slot(row))));
+    let idle = own(&forecast.idle).filter_map(|row| Some((row.move_to.as_deref()?, row.volumes.clone())));
+    moves.chain(waits).chain(idle).find(|(to, volumes)| !to.is_empty() && volumes.iter().any(|name| name == volume))
 }
 
 fn question(service: &str, bytes: Option<u64>, from: &str, to: &str) -> String {
@@ -53,58 +62,54 @@ pub(super) async fn run(
     moved: &mut BTreeSet<(String, String)>,
 ) -> Result<(), Failure> {
     let client = app.client().await?;
-    let all = client.call("GET", "/nodes", None).await?;
-    let services = client.call("GET", "/services", None).await?;
-    let all = all.as_array().cloned().unwrap_or_default();
-    let services = services.as_array().cloned().unwrap_or_default();
+    let all: Vec<Value> = client.get_as("/nodes").await?;
+    let services: Vec<Value> = client.get_as("/services").await?;
     for node in nodes {
-        let from = text(&node["Description"]["Hostname"]);
+        let from = host(node);
         let Some(at_risk) = left.get_mut(from) else { continue };
-        let Some(forecast) = forecast(app, node, false).await? else { continue };
-        for name in at_risk.keys().cloned().collect::<Vec<_>>() {
-            let has_moved = |volume: &str, moved: &BTreeSet<_>| moved.contains(&(volume.to_owned(), from.to_owned()));
-            if at_risk.get(&name).is_some_and(|volumes| volumes.iter().all(|volume| has_moved(volume, moved))) {
-                // It shares its volumes with a service that has moved.
-                at_risk.remove(&name);
-                continue;
-            }
-            let service = services.iter().find(|service| service["Spec"]["Name"] == *name);
-            let to = service.and_then(|service| target(&forecast, service));
-            let Some(to) = to.and_then(|id| all.iter().find(|node| node["ID"] == id)) else { continue };
-            let volumes: Vec<&str> = at_risk.get(&name).into_iter().flatten().map(String::as_str).collect();
-            if !is_automatic {
-                let question = question(&name, measure(app, node, &volumes).await, from, text(&to["Description"]["Hostname"]));
-                if !agrees(&question)? {
+        let has_moved = |volume: &str, moved: &BTreeSet<_>| moved.contains(&(volume.to_owned(), from.to_owned()));
+        let mut planned = forecast(app.unversioned(), node, false).await?.unwrap_or_default();
+        for (name, volumes) in &*at_risk {
+            let Some(service) = services.iter().find(|service| service["Spec"]["Name"] == *name) else { continue };
+            let mut answers = BTreeMap::new();
+            for volume in volumes {
+                // A task moves with all of its volumes, also with those that other services share.
+                if has_moved(volume, moved) {
                     continue;
                 }
-            }
-            for volume in volumes {
-                // A task moves with all of its volumes.
-                if !has_moved(volume, moved) {
-                    let body = MoveBody {
-                        node: text(&to["ID"]).to_owned(),
-                        from: text(&node["ID"]).to_owned(),
-                        ..MoveBody::default()
-                    };
-                    let failed = |e: Failure| match e.message.is_empty() {
-                        true => e,
-                        false if e.reason == Some(Reason::VolumeExists) => {
-                            let (text, to) = (&e.message, text(&to["Description"]["Hostname"]));
-                            Failure::new(format!(
-                                "{text}\n{from} was not drained. First run: skep volume move --replace {volume} {to}"
-                            ))
-                        }
-                        false => Failure::new(format!("{}\n{from} was not drained", e.message)),
-                    };
-                    let volumes = moving::carry_out(app, volume, to, &body).await.map_err(failed)?;
-                    moved.extend(volumes.into_iter().map(|volume| (volume, from.to_owned())));
+                let Some((id, of_slot)) = target(&planned, service, volume) else { continue };
+                let Some(to) = all.iter().find(|node| node["ID"] == id) else { continue };
+                if !is_automatic && !answers.contains_key(volume) {
+                    let own: Vec<&str> = of_slot.iter().filter(|name| volumes.contains(*name)).map(String::as_str).collect();
+                    let user = if own.len() == volumes.len() { name.clone() } else { format!("{name} ({})", own.join(", ")) };
+                    let answer = agrees(&question(&user, measure(app, node, &own).await, from, host(to)))?;
+                    answers.extend(of_slot.into_iter().map(|name| (name, answer)));
+                }
+                if answers.get(volume) != Some(&false) {
+                    moved.extend(move_one(app, volume, node, to).await?.into_iter().map(|volume| (volume, from.to_owned())));
+                    // The target may have no room for the next one.
+                    planned = forecast(app.unversioned(), node, false).await?.unwrap_or_default();
                 }
             }
-            at_risk.remove(&name);
         }
+        at_risk.values_mut().for_each(|volumes| volumes.retain(|volume| !has_moved(volume, moved)));
+        at_risk.retain(|_, volumes| !volumes.is_empty());
     }
     left.retain(|_, services| !services.is_empty());
     Ok(())
+}
+
+/// Moves a volume off a node that is about to be drained. Returns the names of all volumes that have moved with it.
+async fn move_one(app: &App, volume: &str, from: &Value, to: &Value) -> Result<Vec<String>, Failure> {
+    let body = MoveBody { node: text(&to["ID"]).to_owned(), from: text(&from["ID"]).to_owned(), ..MoveBody::default() };
+    moving::carry_out(app, volume, to, &body).await.map_err(|e| {
+        if e.message.is_empty() {
+            return e;
+        }
+        let advice = (e.reason == Some(Reason::VolumeExists))
+            .then(|| format!(". First run: skep volume move --replace {volume} {}", host(to)));
+        Failure::new(format!("{}\n{} was not drained{}", e.message, host(from), advice.unwrap_or_default()))
+    })
 }
 
 #[cfg(test)]
@@ -116,12 +121,18 @@ mod tests {
     #[test]
     fn volumes_move_to_the_node_of_the_next_task() {
         let forecast = json!({
-            "Moves": [{"Service": "s1", "From": "n1", "To": "n3"}, {"Service": "s2", "From": "n1", "To": ""}],
-            "Idle": [{"Service": "s4", "From": "n1", "MoveTo": "n2"}],
+            "Moves": [{"Service": "s1", "Slot": 1, "From": "n1", "To": "n3"}, {"Service": "s2", "Slot": 1, "From": "n1", "To": ""}],
+            "Waits": [{"Service": "s1", "Slot": 2, "From": "n1", "MoveTo": "n4"}],
+            "Idle": [{"Service": "s4", "From": "n1", "MoveTo": "n2", "Volumes": ["pg-1"]}],
         });
         let forecast = crate::commands::tests::sample(&forecast);
-        let of = |id: &str| target(&forecast, &json!({"ID": id}));
-        assert_eq!(["s1", "s2", "s3", "s4"].map(of), [Some("n3"), None, None, Some("n2")]);
+        let template =
+            json!({"ContainerSpec": {"Mounts": [{"Type": "volume", "Source": "pg-{{.Task.Slot}}", "Target": "/data"}]}});
+        let of = |id, volume| {
+            target(&forecast, &json!({"ID": id, "Spec": {"Name": "db", "TaskTemplate": template}}), volume).map(|found| found.0)
+        };
+        assert_eq!(["s1", "s2", "s3", "s4"].map(|id| of(id, "pg-1")), [Some("n3"), None, None, Some("n2")]);
+        assert_eq!([of("s1", "pg-2"), of("s4", "pg-2")], [Some("n4"), None]);
         let expected = "shop_db has 10.2GB on node1. Move it to node3 first? [Y/n] ";
         assert_eq!(question("shop_db", Some(10_200_000_000), "node1", "node3"), expected);
     }

@@ -10,7 +10,7 @@ use skep_own_api::volumes::SwarmVolume;
 
 use super::offer;
 use crate::app::{App, Failure};
-use crate::client::query;
+use crate::client::{Client, query};
 use crate::grammar::Matches;
 use crate::options::filter;
 use crate::output::warn;
@@ -82,9 +82,9 @@ fn first_volume(left: &Left) -> Option<&String> {
 }
 
 /// Returns the effects of a drain. Docker has no forecasts.
-pub(super) async fn forecast(app: &App, node: &Value, will_return: bool) -> Result<Option<Forecast>, Failure> {
+pub async fn forecast(client: &Client, node: &Value, will_return: bool) -> Result<Option<Forecast>, Failure> {
     let change = ForecastBody::drain(node["ID"].as_str().unwrap_or_default(), will_return);
-    optional(app.unversioned().post_as("/skep/v1/forecast", &change).await).map_err(|e| {
+    optional(client.post_as("/skep/v1/forecast", &change).await).map_err(|e| {
         let host = node["Description"]["Hostname"].as_str().unwrap_or_default();
         Failure::new(format!("find the services with volumes on {host}: {e}: repeat the command"))
     })
@@ -102,12 +102,12 @@ async fn affected(app: &App, nodes: &[&Value], will_return: bool) -> Result<Affe
         if will_return && tasks.iter().all(|task| skep_explain::local_volumes(&task["Spec"]).is_empty()) {
             continue;
         }
-        let forecast = forecast(app, node, will_return).await?;
+        let forecast = forecast(app.unversioned(), node, will_return).await?;
         let host = text(&node["Description"]["Hostname"]);
         add(&mut found.left, &host, left_volumes(id, &tasks, forecast.as_ref(), &names));
         // A user who announces the return of a node wants its services to wait.
         let Some(forecast) = forecast.filter(|_| !will_return) else { continue };
-        add(&mut found.tied, &host, tied_volumes(id, &tasks, &services, &forecast, &names));
+        add(&mut found.tied, &host, tied_volumes(id, &tasks, &forecast, &names));
         add(&mut found.waiting, &host, awaited_volumes(id, &tasks, &forecast, &names));
         for (list, waits) in [(&mut found.left, false), (&mut found.waiting, true)] {
             add(list, &host, idle_volumes(&forecast, waits, &names));

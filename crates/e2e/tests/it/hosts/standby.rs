@@ -8,9 +8,11 @@ use crate::docs::servers::Testbed;
 
 /// Speed of the database's host.
 const BYTES_PER_SECOND: u64 = 250_000;
+/// Time for the copy of the last changes. A daemon that leaves the swarm waits for 60 s at most.
+const SECONDS: u64 = 80;
 
-/// Lets `leave` end the host of a database. Its task writes a file when it stops, whose copy takes this many seconds.
-fn keeps_last_changes(seconds: u64, leave: impl Fn(&mut Testbed, &str)) {
+/// Lets `leave` end the host of a database. Its task writes a large file when it stops.
+fn keeps_last_changes(leave: impl Fn(&mut Testbed, &str)) {
     if let Some(why) = skep_e2e::missing() {
         return skip(why);
     }
@@ -22,7 +24,7 @@ fn keeps_last_changes(seconds: u64, leave: impl Fn(&mut Testbed, &str)) {
     ok(w, "node1", &format!("{} install && skep load -i $DIR/busybox.tar", testbed::binary().display()));
     ok(w, "node1", "skep swarm init --advertise-addr 192.0.2.11 && skep swarm update --encryption never");
     ok(w, "node1", "skep host add root@192.0.2.12 root@192.0.2.13");
-    let size = seconds * BYTES_PER_SECOND;
+    let size = SECONDS * BYTES_PER_SECOND;
     let options = "--constraint node.hostname!=node1 --mount src=pg,dst=/data --label skep.volume.copies=2";
     let program = format!("trap \"head -c {size} /dev/urandom > /data/last; exit\" TERM; sleep 100000 & wait");
     ok(w, "node1", &format!("skep service create --quiet --name db {options} busybox sh -c '{program}'"));
@@ -41,11 +43,13 @@ fn keeps_last_changes(seconds: u64, leave: impl Fn(&mut Testbed, &str)) {
     assert_eq!(found.trim(), size.to_string());
 }
 
-/// A daemon that leaves the swarm waits for 60 s at most.
 #[test]
 fn removed_host_hands_its_last_changes_to_the_standby() {
-    keeps_last_changes(80, |w, host| {
-        fails(w, "node1", "skep host rm --force node2 node3", &["the standby of pg cannot take over", "Nothing was changed"]);
+    keeps_last_changes(|w, host| {
+        fails(w, "node1", "skep host rm --force node2 node3", &["the standby of pg cannot take over", "is removed as well"]);
+        ok(w, "node1", &format!("skep node update --label-add skep.drain=return {host}"));
+        fails(w, "node1", &format!("skep host rm --force {host}"), &["skep.drain=return", "this host was not changed"]);
+        ok(w, "node1", &format!("skep node update --label-rm skep.drain {host}"));
         ok(w, "node1", &format!("skep host rm --force {host}"));
     });
 }
@@ -55,7 +59,7 @@ mod long {
 
     #[test]
     fn drained_host_can_be_switched_off_after_the_wait() {
-        keeps_last_changes(80, |w, host| {
+        keeps_last_changes(|w, host| {
             ok(w, "node1", &format!("skep node update --availability drain --wait {host}"));
             w.power_off(host);
         });
@@ -63,7 +67,7 @@ mod long {
 
     #[test]
     fn uninstalled_manager_hands_its_last_changes_to_the_standby() {
-        keeps_last_changes(80, |w, host| {
+        keeps_last_changes(|w, host| {
             ok(w, "node1", "skep node promote --wait node2 node3");
             ok(w, host, "skep uninstall --force");
         });

@@ -12,6 +12,8 @@ export interface Forecast {
   Waits?: { Service: string; Slot?: number; Reason?: string; From?: string; MoveTo?: string }[];
   /** Slots with files on a drained node, but no task. */
   Idle?: { Service: string; Volumes: string[]; MoveTo?: string }[];
+  /** Standbys of the volumes on a drained node. One with `FailsOver` takes over at once. */
+  Standbys?: { To: string; Volumes: string[]; FailsOver?: boolean }[];
 }
 
 /** Names of objects by ID. */

@@ -9,7 +9,7 @@ import { again } from "../core/request.ts";
 import type { Node } from "../core/rows.ts";
 import { store } from "../core/store.ts";
 import { Confirm } from "../parts/dialog.tsx";
-import type { FullService, Move } from "../service/full.ts";
+import type { Move } from "../service/full.ts";
 import { nodeName } from "../service/traits.tsx";
 import { NodeChoice } from "./fields.tsx";
 import { movePath, Progress, useFollower } from "./follow.tsx";
@@ -20,16 +20,13 @@ import type { VolumeRecord } from "./model.ts";
 type Offered = Leaving & { standby?: string };
 
 async function find(node: Node): Promise<Offered[]> {
-  const [services, records, forecast] = await again(() => Promise.all([
-    get<FullService[]>("/services"),
+  const [records, forecast] = await again(() => Promise.all([
     get<VolumeRecord[]>("/skep/v1/swarm-volumes"),
     call<Forecast>("POST", "/skep/v1/forecast", { Node: node.ID, Availability: "drain" }),
   ]));
-  const others = targets(store.Nodes.values(), node.ID);
-  const standbys = services.flatMap((s) => s.Standbys ?? []).filter((s) => s.State === "current" && !s.Error && others.some((n) => n.ID === s.Node));
   return leaving(node, records, forecast, (id) => store.Services.get(id)?.Name ?? id).map((one) => {
-    const standby = standbys.find((s) => s.Volumes.includes(one.volume));
-    return standby && node.State === "ready" ? { ...one, to: "", standby: standby.Node } : one;
+    const standby = forecast.Standbys?.find((s) => s.FailsOver && s.Volumes.includes(one.volume));
+    return standby ? { ...one, to: "", standby: standby.To } : one;
   });
 }
 

@@ -11,7 +11,6 @@ export interface VolumeRecord {
   /** The holder. Empty for viewers. */
   NodeID: string;
   Services: string[];
-  Constraints?: string[];
   Copies?: { NodeID: string; IsDirectory?: boolean }[];
   /** For a directory of a host that is a volume: its path on the holder, or else on the node to which it can move back. */
   Directory?: string;
