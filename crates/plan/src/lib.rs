@@ -58,7 +58,7 @@ mod weight;
 
 use std::collections::BTreeSet;
 
-pub use placement::{Needs, Occupants, by_reason};
+pub use placement::{Needs, Occupants, by_reason, lasting_refusal};
 use skep_state::{Store, Transaction};
 use skep_types::load::LoadReadings;
 use skep_types::object::{NodeState, Service, SlotKey, Task};

@@ -29,11 +29,12 @@ use crate::Dirty;
 use crate::draft::Draft;
 pub(crate) use beside::must_make_room;
 use filter::Group;
-pub use missing::by_reason;
-pub(crate) use missing::{lasting_refusal, missing};
+pub(crate) use missing::missing;
+pub use missing::{by_reason, lasting_refusal};
 pub(crate) use moves::{Move, next_move};
 use needs::NodeNeeds;
 pub use needs::{Needs, Occupants};
+pub(crate) use remedy::may_have_files;
 pub(crate) use room::is_taken_by_others;
 use spread::SpreadTree;
 

@@ -8,6 +8,7 @@ use skep_types::NodeId;
 use skep_types::forecast::{ForecastOutcome, TaskForecast};
 use skep_types::object::{Node, NodeState};
 
+use crate::placement::may_have_files;
 use crate::standby;
 use crate::volume::{self, Ties, User};
 
@@ -64,8 +65,11 @@ fn target(store: &Store, ties: &Ties, drained: &Node, planned: &BTreeMap<NodeId,
     }
     let others = store.ranked().filter_map(|(_, id)| store.node(id)).filter(|node| node.id != drained.id);
     let suitable = others.filter(|node| ties.users.iter().all(|user| standby::could_run(store, &user.service, node)));
-    // A move to such a node needs `--replace`.
+    // A move to a node with files needs `--replace`, and an earlier copy is the smaller loss.
     let is_taken = |node: &Node| ties.volumes.iter().any(|name| volume::has_unrelated_files(store, node, name));
     let count = |node: &Node| node.volumes.len() + planned.get(&node.id).unwrap_or(&0);
-    suitable.take(MAX_CHOICES).min_by_key(|node| (is_taken(node), count(node))).map(|node| node.id)
+    suitable
+        .take(MAX_CHOICES)
+        .min_by_key(|node| (is_taken(node), may_have_files(node, &ties.volumes), count(node)))
+        .map(|node| node.id)
 }

@@ -54,7 +54,7 @@ pub(super) fn remedies(store: &Store, group: &Group, names: &BTreeSet<String>, i
 }
 
 /// True unless a node reports that it has no files of these volumes.
-fn may_have_files(node: &Node, volumes: &BTreeSet<String>) -> bool {
+pub(crate) fn may_have_files(node: &Node, volumes: &BTreeSet<String>) -> bool {
     volumes.iter().any(|name| node.volume(name).is_none_or(|volume| has_files(&volume)))
 }
 

@@ -84,7 +84,7 @@ pub(in crate::commands) async fn carry_out(
     tokio::pin!(interrupted);
     let mut screen = Screen::new(false);
     tokio::select! {
-        ended = follow(client, &path, &names, &mut screen) => {
+        ended = follow(client, &path, &begun.id, &names, &mut screen) => {
             ended?;
             Ok(begun.volumes)
         }
@@ -99,11 +99,18 @@ pub(in crate::commands) async fn carry_out(
     }
 }
 
-/// Shows the progress until the move has ended.
-async fn follow(client: &Client, path: &str, names: &Names, screen: &mut Screen) -> Result<(), Failure> {
+/// Shows the progress until the move with this ID has ended.
+async fn follow(client: &Client, path: &str, id: &str, names: &Names, screen: &mut Screen) -> Result<(), Failure> {
     let mut answered = Instant::now();
     loop {
         match client.get_as::<MoveStatus>(path).await {
+            Ok(state) if state.id != id => {
+                screen.end()?;
+                let volumes = state.volumes.join(", ");
+                return Err(Failure::new(format!(
+                    "a later move or restore of {volumes} has replaced this one: see skep volume ls --swarm"
+                )));
+            }
             Ok(state) => {
                 answered = Instant::now();
                 let row = row(&state, names);
