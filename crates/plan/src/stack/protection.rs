@@ -73,6 +73,12 @@ pub(super) fn plan(store: &Store, services: &mut [StackService], applies: &dyn F
         let is_tied = specs().any(needs_node);
         let has_standby_label = specs().any(|spec| spec.labels.contains_key(standby::COPIES));
         let mut members: Vec<usize> = group.iter().copied().filter(|position| candidates[*position]).collect();
+        let is_unprotected_job =
+            |spec: &&ServiceSpec| applies(spec) && spec.mode.is_job() && !spec.labels.contains_key(EXPIRES);
+        if members.is_empty() && settings.target.is_some() && specs().all(|spec| backup::first_label(&spec.labels).is_none()) {
+            let cause = || PlacementCause::NoBackups("only jobs use its volumes".to_owned());
+            plan.placements.extend(specs().filter(is_unprotected_job).map(|spec| (spec.name.clone(), cause())));
+        }
         // One service makes the backups of all. The order of the files changes with their dependencies, so the names decide.
         let writes = |spec: &ServiceSpec| {
             spec.task.container.mounts.iter().any(|mount| mount.kind == MountKind::Volume && !mount.read_only)

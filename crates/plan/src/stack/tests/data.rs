@@ -134,6 +134,17 @@ fn other_directory_is_used_only_with_consent() {
 }
 
 #[test]
+fn volume_of_a_job_is_named_as_left_out() {
+    let mut services = [service("db", &["db"]), service("migrate", &["db"]), service("report", &["out"])];
+    services[1..].iter_mut().for_each(|job| job.spec.mode = skep_types::spec::ServiceMode::GlobalJob);
+    let mut store = swarm();
+    set_target(&mut store, Some("s3://b"));
+    let plan = deploy(&store, goal(services.to_vec(), &[]));
+    let named = plan.placements.iter().filter(|(_, cause)| matches!(cause, PlacementCause::NoBackups(_)));
+    assert_eq!(named.map(|(name, _)| name).collect::<Vec<_>>(), ["report"]);
+}
+
+#[test]
 fn settings_of_the_swarm_add_what_labels_leave_open() {
     const ALL: &str = "skep.backup,skep.backup.to,skep.backup.secret,skep.backup.keep,skep.volume.copies";
     let mut services = ["db", "reader", "cache", "own", "bound", "plain"].map(|name| service(name, &[name]));
