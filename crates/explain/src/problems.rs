@@ -19,6 +19,11 @@ fn age(task: &Value, now: Moment) -> Moment {
     parse(text(task, "/Status/Timestamp")).map_or(0, |since| now - since)
 }
 
+/// True if the managers have found no node for a task.
+fn has_no_node(task: &Value) -> bool {
+    text(task, "/Status/State") == "pending" && !text(task, "/Status/Err").is_empty()
+}
+
 /// True if a job without a schedule has a failed task that no other one has followed. `tasks` may lack the running and completed ones.
 fn is_failed_job(service: &Value, tasks: &[&Value]) -> bool {
     if !crate::is_job(&service["Spec"]) || service["Schedule"].is_object() {
@@ -52,7 +57,7 @@ fn has_problem(service: &Value, tasks: &[&Value], nodes: &[Value], now: Moment) 
     let running = service["ServiceStatus"]["RunningTasks"].as_u64().unwrap_or(0).max(running.len() as u64);
     let is_starting = starting.iter().any(|task| age(task, now) < PATIENCE);
     text(service, "/UpdateStatus/State").ends_with("paused")
-        || starting.iter().any(|task| age(task, now) >= PATIENCE)
+        || starting.iter().any(|task| age(task, now) >= PATIENCE || has_no_node(task))
         || running < replicas && !is_starting
         || tasks.iter().copied().filter(failed).count() > 1
         || is_failed_job(service, tasks)
@@ -178,6 +183,15 @@ mod tests {
         );
         assert_eq!(found[1].errors[0].count, 2);
         assert_eq!(problems(&services[..1], Swarm { nodes: &[], tasks: &tasks }, &names, NOW), []);
+    }
+
+    #[test]
+    fn task_without_a_node_is_a_problem_at_once() {
+        let service = json!({"ID": "db", "Spec": {"Mode": {"Replicated": {"Replicas": 1}}}});
+        let mut pending = task("db", 1, "pending", "00:59");
+        assert!(!has_problem(&service, &[&pending], &[], NOW));
+        pending["Status"]["Err"] = "waiting for node1".into();
+        assert!(has_problem(&service, &[&pending], &[], NOW));
     }
 
     #[test]

@@ -343,6 +343,8 @@ async fn update(app: &App, matches: &Matches) -> Result<u8, Failure> {
         if !may_drain(app, policy, &[&find(client, matches.arg(0)).await?], will_return).await? {
             return Ok(1);
         }
+    } else if matches.given("volumes") {
+        warn("WARNING: --volumes has no effect without --availability drain");
     }
     if !matches.list("label-add").is_empty() || !matches.list("label-rm").is_empty() {
         let node = find(client, matches.arg(0)).await?;
@@ -355,8 +357,11 @@ async fn update(app: &App, matches: &Matches) -> Result<u8, Failure> {
     if matches.text("role") == Some("observer") {
         warn_about_two_managers(client).await;
     }
-    if matches.on("wait") && node["Spec"]["Availability"] == "drain" {
-        return drain::wait(app, &node).await;
+    if matches.on("wait") {
+        if node["Spec"]["Availability"] == "drain" {
+            return drain::wait(app, &node).await;
+        }
+        warn("WARNING: --wait has no effect, because the node is not drained");
     }
     Ok(0)
 }

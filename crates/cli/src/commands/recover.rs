@@ -274,7 +274,8 @@ async fn recover(app: &App, matches: &Matches) -> Result<u8, Failure> {
     } else if view.stacks.values().all(Vec::is_empty) {
         format!("Nothing was restored: this is the earlier rehearsal. {END_REHEARSAL}.\n")
     } else {
-        format!("The rehearsal has succeeded. {END_REHEARSAL}.\n")
+        let limit = if view.warnings.is_empty() { "" } else { ", except for what the warnings above name" };
+        format!("The rehearsal has succeeded{limit}. {END_REHEARSAL}.\n")
     })?;
     Ok(0)
 }
