@@ -138,7 +138,9 @@ pub(crate) fn moving(service: &Value, runs: bool, names: &Names, now: Moment) ->
 pub(crate) fn other_files(service: &Value, tasks: &[&Value], nodes: &[Value], names: &Names, now: Moment) -> Vec<String> {
     let of = |task: &&Value| {
         let left = task.get("LeftVolumes")?;
-        let node = names.node(nodes.iter().map(|node| text(node, "/ID")).find(|id| left["NodeID"] == *id)?);
+        let other = nodes.iter().find(|node| node["ID"] == left["NodeID"])?;
+        let node = names.node(text(other, "/ID"));
+        let when = if text(other, "/Status/State") == "down" { format!(", once {node} is back") } else { String::new() };
         let volumes = task_volumes(task, names.service(text(task, "/ServiceID")));
         let since = clock(text(left, "/Since"), now);
         let (task_name, own) = (name(task, names), names.node(text(task, "/NodeID")));
@@ -150,8 +152,8 @@ pub(crate) fn other_files(service: &Value, tasks: &[&Value], nodes: &[Value], na
         }
         Some([
             format!("  {task_name} runs on {own}. Other files of {} are on {node}, unused since {since}.", volumes.join(", ")),
-            format!("    To go back to those: skep volume use {} {node}", volumes.first()?),
-            format!("    To take the present files there: skep volume move --replace {} {node}", volumes.first()?),
+            format!("    To go back to those{when}: skep volume use {} {node}", volumes.first()?),
+            format!("    To take the present files there{when}: skep volume move --replace {} {node}", volumes.first()?),
         ])
     };
     tasks.iter().filter_map(of).take(MAX_TASKS).flatten().collect()
@@ -248,7 +250,11 @@ pub fn idle_volumes(forecast: &Forecast, waits: bool, names: &Names) -> BTreeMap
 /// Says why a standby does not take over from a drained node. `row` is one of the forecast's `Standbys`.
 #[must_use]
 pub fn blocked_standby(row: &TaskEffect) -> Option<String> {
-    Some(format!("the standby of {} cannot take over ({})", crate::listed(&row.volumes), row.reason.as_ref()?))
+    let (volumes, reason) = (crate::listed(&row.volumes), row.reason.as_ref()?);
+    Some(match row.to {
+        Some(_) => format!("the standby of {volumes} cannot take over ({reason})"),
+        None => format!("{volumes} should have a standby, but has none ({reason})"),
+    })
 }
 
 /// True if a row of a forecast has the service and the node of a task.
@@ -338,6 +344,8 @@ mod tests {
         ];
         assert_eq!(lines(&nodes), expected);
         assert_eq!(lines(&nodes[..1]), [""; 0], "the other node was removed");
+        let down = [json!({"ID": "n2", "Status": {"State": "down"}})];
+        assert_eq!(lines(&down)[1], "    To go back to those, once node2 is back: skep volume use pg node2");
         let failed_over = json!({"Failovers": [{"Slot": 1, "From": "n2"}]});
         let count = |service, now| other_files(service, &[&running], &nodes, &names, now).len();
         assert_eq!([count(&failed_over, now), count(&failed_over, now + DAY), count(&Value::Null, now + DAY)], [3, 0, 3]);

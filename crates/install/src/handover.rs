@@ -64,8 +64,8 @@ fn with_standby(forecast: Forecast, leaving: &[Value]) -> Result<BTreeSet<String
         }
         if let Some(problem) = blocked_standby(&standby) {
             return Err(format!(
-                "{problem}, so this host was not changed: first run `skep volume move {} NODE`, or remove the label skep.volume.copies of \
-                 the service to give up the files",
+                "{problem}, so this host was not changed: remove that cause, or first run `skep volume move {} NODE`. To give up the \
+                 files instead, remove the service, or its label skep.volume.copies",
                 standby.volumes.first().map_or("", String::as_str)
             ));
         }

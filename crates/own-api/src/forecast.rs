@@ -67,7 +67,7 @@ pub struct Forecast {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub idle: Vec<TaskEffect>,
     /// For a drain: the standbys of the node's volumes, on the node `To`. One with `FailsOver` takes over at once, one with a `Reason` does
-    /// not, and the others must catch up first. Until then, their tasks wait.
+    /// not, and the others must catch up first. Until then, their tasks wait. `To` is missing for a volume that lacks its standby.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub standbys: Vec<TaskEffect>,
 }

@@ -83,10 +83,10 @@ pub enum ForecastOutcome {
     Waits(String),
     /// The slot has no task on the drained node, only the files of these volumes.
     Idle(Vec<String>),
-    /// The volumes of the slot on the drained node have a standby. Its task has another effect, which holds until the takeover.
+    /// The volumes of the slot on the drained node have or should have a standby. Its task has another effect, which holds until the takeover.
     Standby {
-        /// The node with the copy.
-        node: NodeId,
+        /// The node with the copy, if there is one.
+        node: Option<NodeId>,
         /// Names of the volumes.
         volumes: Vec<String>,
         /// The reason why it does not take over.

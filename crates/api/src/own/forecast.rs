@@ -159,7 +159,7 @@ pub(crate) fn shown(effects: &[TaskForecast]) -> Forecast {
             }),
             ForecastOutcome::Standby { node, volumes, obstacle } => out.standbys.push(TaskEffect {
                 from,
-                to: Some(node.to_string()),
+                to: node.map(|node| node.to_string()),
                 volumes: volumes.clone(),
                 reason: obstacle.clone(),
                 fails_over: effect.fails_over,

@@ -76,7 +76,11 @@ pub async fn wait(app: &App, node: &Value) -> Result<u8, Failure> {
 /// Names the standbys that have not taken over, unless the user has announced the return of the node.
 fn warn_about_standbys(node: &Value, forecast: &Forecast) {
     if node["Spec"]["Labels"][DRAIN] != "return" {
-        forecast.standbys.iter().filter_map(blocked_standby).for_each(|text| warn(&format!("WARNING: {text}: see skep why")));
+        for text in forecast.standbys.iter().filter(|row| row.to.is_some()).filter_map(blocked_standby) {
+            warn(&format!(
+                "WARNING: {text}. Its services wait until you remove that cause, or run skep volume move VOLUME NODE"
+            ));
+        }
     }
 }
 

@@ -48,12 +48,11 @@ pub(super) async fn remove(app: &App, matches: &Matches) -> Result<u8, Failure> 
     let keep_data = matches.on("keep-data");
     let names: Vec<&str> = nodes.iter().map(member::name).collect();
     let is_forced = matches.on("force");
-    let mut warning = warning(&names.join(", "), is_lost, keep_data);
-    if !is_lost && !is_forced {
-        let services = volumes::describe_risks(app, &nodes.iter().collect::<Vec<_>>()).await?;
-        warning = format!("{warning}\n{services}").trim_end().to_owned();
+    let risks = volumes::describe_risks(app, &nodes.iter().collect::<Vec<_>>(), !is_lost && !is_forced).await?;
+    if is_forced && !risks.is_empty() {
+        warn(risks.trim_end());
     }
-    require_yes(is_forced, &warning)?;
+    require_yes(is_forced, format!("{}\n{risks}", warning(&names.join(", "), is_lost, keep_data)).trim_end())?;
     for node in &nodes {
         let removed = if is_lost { forget(&members, node).await } else { uninstall(&members, node, keep_data).await };
         removed.map_err(|e| Failure::new(format!("{}: {e}", member::name(node))))?;

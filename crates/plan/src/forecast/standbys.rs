@@ -1,34 +1,63 @@
 //! The standbys of a drained node. A simulation ends before they take over, because that needs the reports of their nodes.
 
+use std::collections::BTreeSet;
+
+use skep_options::standby::is_requested;
 use skep_state::Store;
 use skep_types::forecast::{ForecastOutcome, TaskForecast};
 use skep_types::object::{Node, NodeState, Service};
 use skep_types::standby::{Standby, StandbyStep};
 
-use crate::volume::is_returning;
+use crate::volume::{self, is_returning};
 use crate::{placement, standby};
 
-/// Returns the standbys of the volumes on a node. `drained` is the node as it would be after the change.
+/// Returns the standbys of the volumes on a node, and those that are missing. `drained` is the node as it would be after the change.
 #[must_use]
 pub fn standbys_of(store: &Store, drained: &Node) -> Vec<TaskForecast> {
-    let all = store.with_standbys().flat_map(|service| service.standbys.iter().map(move |standby| (service, standby)));
-    // A node that is down has no last changes to give.
-    let own = all.filter(|(_, standby)| standby.primary == drained.id && drained.state != NodeState::Down);
-    own.map(|(service, standby)| TaskForecast {
+    if drained.state == NodeState::Down {
+        // It has no last changes to give.
+        return Vec::new();
+    }
+    let row = |service: &Service, slot, outcome| TaskForecast {
         service: service.id,
-        slot: standby.slot,
+        slot,
         from: Some(drained.id),
-        outcome: ForecastOutcome::Standby {
-            node: standby.node,
-            volumes: standby.volumes.clone(),
-            obstacle: obstacle(store, service, standby, drained),
-        },
+        outcome,
         move_to: None,
         follows: false,
         needs_files: false,
-        fails_over: standby::takes_over_from(store, standby, drained),
-    })
-    .collect()
+        fails_over: false,
+    };
+    let mut rows = Vec::new();
+    let mut copied = BTreeSet::new();
+    for service in store.with_standbys() {
+        for standby in service.standbys.iter().filter(|standby| standby.primary == drained.id) {
+            let obstacle = obstacle(store, service, standby, drained);
+            let outcome = ForecastOutcome::Standby { node: Some(standby.node), volumes: standby.volumes.clone(), obstacle };
+            rows.push(TaskForecast {
+                fails_over: standby::takes_over_from(store, standby, drained),
+                ..row(service, standby.slot, outcome)
+            });
+            copied.extend(&standby.volumes);
+        }
+    }
+    for name in drained.volumes.keys().filter(|name| !copied.contains(name)) {
+        let Some(user) = volume::users(store, name).into_iter().find(|user| is_requested(&user.service.spec.labels)) else {
+            continue;
+        };
+        let service = &user.service.spec.name;
+        let cause = if standby::needs_node(store, &user.service, user.slot) {
+            format!("see skep why {service}")
+        } else {
+            format!("{service} is stopped")
+        };
+        rows.push(row(
+            &user.service,
+            user.slot,
+            ForecastOutcome::Standby { node: None, volumes: vec![name.clone()], obstacle: Some(cause) },
+        ));
+    }
+    rows
 }
 
 /// Returns the reason why a standby does not take over, also after it has caught up.

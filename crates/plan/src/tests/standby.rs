@@ -146,6 +146,19 @@ fn forecast_of_a_drain_agrees_with_the_takeover() {
 }
 
 #[test]
+fn forecast_of_a_drain_names_the_missing_standby_of_a_stopped_service() {
+    let mut w = Testbed::protected(3);
+    let old = w.standby();
+    let mut service = (**w.store.service(S).unwrap()).clone();
+    service.spec.mode = ServiceMode::Replicated { replicas: 0 };
+    w.write(vec![Op::PutService(Box::new(service))]);
+    w.follow(&StandbyReports::new());
+    let rows = crate::standbys_of(&w.store, w.store.node(old.primary).unwrap());
+    let is_missing = matches!(&rows[0].outcome, ForecastOutcome::Standby { node: None, obstacle: Some(text), .. } if text.ends_with("is stopped"));
+    assert!(is_missing && rows.len() == 1, "{rows:?}");
+}
+
+#[test]
 fn new_leader_still_expects_a_takeover() {
     let mut w = Testbed::protected(3);
     let old = w.standby();

@@ -106,9 +106,11 @@ async fn move_one(app: &App, volume: &str, from: &Value, to: &Value) -> Result<V
         if e.message.is_empty() {
             return e;
         }
-        let advice = (e.reason == Some(Reason::VolumeExists))
-            .then(|| format!(". First run: skep volume move --replace {volume} {}", host(to)));
-        Failure::new(format!("{}\n{} was not drained{}", e.message, host(from), advice.unwrap_or_default()))
+        let advice = match e.reason {
+            Some(Reason::VolumeExists) => format!("First run: skep volume move --replace {volume} {}", host(to)),
+            _ => format!("First run skep volume move {volume} NODE, or add --volumes leave"),
+        };
+        Failure::new(format!("{}\n{} was not drained. {advice}", e.message, host(from)))
     })
 }
 

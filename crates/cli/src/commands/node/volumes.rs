@@ -58,16 +58,21 @@ struct Affected {
     waiting: Left,
     /// They would wait, because no other node suits them.
     tied: Left,
+    /// Volumes that a standby takes over, possibly after it has caught up.
+    copied: BTreeSet<String>,
 }
 
 /// Describes the services whose files are only on these nodes, before the nodes are removed. Returns an empty text if there are none.
-pub async fn describe_risks(app: &App, nodes: &[&Value]) -> Result<String, Failure> {
-    let Affected { left, waiting, tied } = affected(app, nodes, false).await?;
+/// `can_move` says that the user can still save the files.
+pub async fn describe_risks(app: &App, nodes: &[&Value], can_move: bool) -> Result<String, Failure> {
+    let Affected { left, waiting, tied, copied } = affected(app, nodes, false).await?;
     let mut all = Left::new();
-    for (node, services) in [left, waiting, tied].into_iter().flatten() {
+    for (node, mut services) in [left, waiting, tied].into_iter().flatten() {
+        services.retain(|_, volumes| !volumes.is_subset(&copied));
         add(&mut all, &node, services);
     }
-    let advice = first_volume(&all).map(|volume| format!("To keep them, first run: skep volume move {volume} NODE"));
+    let movable = if can_move { first_volume(&all) } else { None };
+    let advice = movable.map(|volume| format!("To keep them, first run for each: skep volume move {volume} NODE"));
     Ok(list(&all, "lose the current files of their volumes on") + &advice.unwrap_or_default())
 }
 
@@ -107,6 +112,7 @@ async fn affected(app: &App, nodes: &[&Value], will_return: bool) -> Result<Affe
         add(&mut found.left, &host, left_volumes(id, &tasks, forecast.as_ref(), &names));
         // A user who announces the return of a node wants its services to wait.
         let Some(forecast) = forecast.filter(|_| !will_return) else { continue };
+        found.copied.extend(forecast.standbys.iter().filter(|row| row.reason.is_none()).flat_map(|row| row.volumes.clone()));
         add(&mut found.tied, &host, tied_volumes(id, &tasks, &forecast, &names));
         add(&mut found.waiting, &host, awaited_volumes(id, &tasks, &forecast, &names));
         for (list, waits) in [(&mut found.left, false), (&mut found.waiting, true)] {
@@ -138,7 +144,7 @@ fn advice(left: &Left) -> String {
     first.map_or_else(String::new, |(node, (service, volumes))| {
         let volume = volumes.first().map(String::as_str).unwrap_or_default();
         format!(
-            "To take its files along first: skep volume move {volume} NODE\n\
+            "To take its files along first: skep volume move {volume} NODE, or --volumes move for all\n\
              To let a service wait until {node} is active again: skep service update --label-add skep.volume.wait=forever {service}"
         )
     })
@@ -150,7 +156,7 @@ pub async fn may_drain(app: &App, policy: Policy, nodes: &[&Value], will_return:
     if policy == Policy::Leave || app.program == "docker" {
         return Ok(true);
     }
-    let Affected { mut left, mut waiting, tied } = affected(app, nodes, will_return).await?;
+    let Affected { mut left, mut waiting, tied, .. } = affected(app, nodes, will_return).await?;
     if !tied.is_empty() {
         warn(list(&tied, "stop and wait, because they can only run on").trim_end());
     }

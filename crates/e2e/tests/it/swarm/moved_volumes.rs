@@ -81,6 +81,9 @@ fn drain_and_removal_see_the_volume_of_a_service_without_a_task() {
     let removal = skep(&bed, &format!("host rm {home}"));
     let loss = format!("These services lose the current files of their volumes on {home}:\n  db: pg");
     assert!(removal.code == 1 && format!("{}{}", removal.out, removal.err).contains(&loss), "{removal:?}");
+    let _ = skep(&bed, "service update -d --label-add skep.volume.copies=2 db").ok();
+    skep(&bed, &format!("host rm --force {home}")).fails("pg should have a standby, but has none (db is stopped)");
+    let _ = skep(&bed, "service update -d --label-rm skep.volume.copies db").ok();
     // The manager does not meet the constraint.
     let _ = skep(&bed, &format!("node update --availability pause {other}")).ok();
     skep(&bed, &format!("node update --availability drain --volumes move {home}")).fails("skep volume move pg NODE");
@@ -131,6 +134,19 @@ fn move_to_a_full_disk_never_stops_the_service() {
     skep(&bed, &format!("volume move pg {other}")).fails("No space left on device");
     assert_eq!(bed.await_running("manager", "db", 1)[0].id, before[0].id);
     assert_eq!(before[0].node, bed.node_id(home));
+}
+
+#[test]
+fn move_to_a_node_without_room_never_stops_the_service() {
+    needs!();
+    let Some((bed, [_, other])) = hosts(&[]) else { return skip("needs the static busybox") };
+    let _ = skep(&bed, "service update --quiet --reserve-cpu 0.5 db").ok();
+    let cpus = bed.docker(other, &["info", "-f", "{{.NCPU}}"]).ok();
+    let rival = format!("--name rival --reserve-cpu {} --constraint node.hostname=={other}", cpus.trim());
+    let _ = skep(&bed, &format!("service create --quiet {rival} busybox sleep 100000")).ok();
+    let before = bed.await_running("manager", "db", 1);
+    skep(&bed, &format!("volume move pg {other}")).fails(&format!("db cannot run on {other} (needs"));
+    assert_eq!(bed.await_running("manager", "db", 1)[0].id, before[0].id);
 }
 
 #[test]
