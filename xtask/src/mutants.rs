@@ -189,7 +189,13 @@ fn with_bugs(workspace: &Workspace, all: &[Value]) -> Result<Workspace, String> 
 fn copy(workspace: &Workspace, tree: &Path, others: &BTreeMap<String, String>) -> Result<(), String> {
     let list = call(&mut workspace.git(&["ls-files", "--cached", "--others", "--exclude-standard", "-z"]))?;
     // Cargo also reads the settings of the directories above the copy, and would apply each flag twice.
-    let is_inherited = |name: &str| name.starts_with(".cargo/") && tree.starts_with(&workspace.root);
+    // It follows symbolic links, with which a target directory can be on another disk.
+    let real = |path: &Path| {
+        let found = std::fs::create_dir_all(path).and_then(|()| path.canonicalize());
+        found.map_err(|e| format!("find the directory {}: {e}", path.display()))
+    };
+    let is_inside = real(tree)?.starts_with(real(&workspace.root)?);
+    let is_inherited = |name: &str| name.starts_with(".cargo/") && is_inside;
     for name in list.split_terminator('\0').filter(|name| workspace.root.join(name).is_file() && !is_inherited(name)) {
         let from = workspace.root.join(name);
         let to = tree.join(name);
