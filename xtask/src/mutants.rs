@@ -18,6 +18,7 @@ use serde_json::Value;
 use self::detect::{Tests, in_simulator};
 use crate::build::{BuildProfile, build};
 use crate::packages;
+use crate::test::{E2E, provide_tools};
 use crate::ui::{Page, WEB};
 use crate::workspace::{Workspace, call, exit_code};
 
@@ -113,7 +114,8 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     let copy = with_bugs(&workspace, &all)?;
     let mut crates: BTreeSet<&str> = selected.iter().filter_map(|mutant| Some(test_of(mutant)?.0)).collect();
     let page = if crates.remove(PAGE) { Page::install(&workspace)? } else { None };
-    let tests = Tests::build(&copy, &Vec::from_iter(crates))?;
+    let tools = if crates.contains(E2E) { provide_tools(&workspace)? } else { Vec::new() };
+    let tests = Tests::build(&copy, &Vec::from_iter(crates), tools)?;
     let needs_simulator = selected.iter().any(|mutant| test_of(mutant).is_none());
     let simulator = if needs_simulator { build(&copy, "skep-sim", BuildProfile::Fast)? } else { PathBuf::new() };
     let detect = |mutant: &Value, bug: &str| match test_of(mutant) {

@@ -60,6 +60,11 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     run_with(words, &[])
 }
 
+/// Installs what the end-to-end tests run. Returns the variables by which they find it.
+pub(crate) fn provide_tools(workspace: &Workspace) -> Result<Vec<(&'static str, OsString)>, String> {
+    tools::provide(workspace, &Selection::read(&["-p", E2E])?)
+}
+
 /// Runs the selected tests with additional environment variables.
 pub(crate) fn run_with(words: &[&str], variables: &[(&str, &str)]) -> Result<ExitCode, String> {
     let selection = Selection::read(words)?;

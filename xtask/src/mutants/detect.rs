@@ -1,5 +1,6 @@
 //! Runs a test or the simulator with one bug enabled.
 
+use std::ffi::OsString;
 use std::fs::File;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -24,18 +25,20 @@ pub(super) struct Tests<'a> {
     copy: &'a Workspace,
     programs: Vec<TestProgram>,
     skep: Option<PathBuf>,
+    /// Variables by which the tests find the programs that they run.
+    tools: Vec<(&'static str, OsString)>,
 }
 
 impl<'a> Tests<'a> {
     /// Builds the tests of some crates.
-    pub(super) fn build(copy: &'a Workspace, packages: &[&str]) -> Result<Self, String> {
+    pub(super) fn build(copy: &'a Workspace, packages: &[&str], tools: Vec<(&'static str, OsString)>) -> Result<Self, String> {
         let programs = if packages.is_empty() {
             Vec::new()
         } else {
             compile(copy, BuildProfile::Debug, packages, &["--tests", "--keep-going"])?
         };
         let skep = packages.contains(&E2E).then(|| crate::build::build(copy, "skep", BuildProfile::Debug)).transpose()?;
-        Ok(Self { copy, programs, skep })
+        Ok(Self { copy, programs, skep, tools })
     }
 
     /// Runs the tests of a crate whose names contain `filter`. Returns how one of them has detected the bug, or `None`.
@@ -69,6 +72,7 @@ impl<'a> Tests<'a> {
         let log = File::create(log).map_err(fail)?;
         let mut command = self.copy.isolated(&program.path);
         command.args(["--exact", test]).current_dir(&program.dir).envs(self.skep.iter().map(|skep| ("SKEP_BIN", skep)));
+        command.envs(self.tools.iter().cloned());
         command.envs([(SWITCH, bug), ("SKEP_NO_SKIP", "1"), ("RUST_BACKTRACE", "0")]);
         // The smallest failing case is of no interest, and must not be kept for the next bug.
         command.envs([("PROPTEST_MAX_SHRINK_ITERS", "0"), ("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "1")]);
