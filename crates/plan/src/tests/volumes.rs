@@ -374,6 +374,9 @@ fn drain_names_the_volumes_of_slots_without_a_task() {
         (1..=4).filter(|id| ![home, last].contains(id)).for_each(|id| w.set_availability(id, Availability::Pause, ""));
         let expected = |to| [(ForecastOutcome::Idle(vec!["pg".into()]), needs_files, to)];
         assert_eq!(idle(&w), expected(Some(NodeId(last))));
+        w.update(|spec| spec.task.placement.constraints.push(format!("node.hostname!=host{last}")));
+        assert_eq!(idle(&w), expected(None));
+        w.update(|spec| spec.task.placement.constraints.clear());
         w.set_state(last, NodeState::Down);
         assert_eq!(idle(&w), expected(None));
     }
