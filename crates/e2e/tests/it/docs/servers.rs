@@ -155,6 +155,8 @@ impl Testbed {
             );
             // The home directory of the user who runs the test must not change.
             enter.env("HOME", &dir).env("USER", "root").env("DIR", &dir);
+            // `cargo xtask mutants` enables its bugs with this variable.
+            enter.envs(std::env::var_os("SKEP_BUG").map(|bug| ("SKEP_BUG", bug)));
             let (process, input, output) = start(&mut enter);
             Shell { process, input, output }
         })
