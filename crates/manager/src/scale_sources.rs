@@ -14,7 +14,6 @@ use skep_plan::scale::{INTERVAL, next_evaluation};
 use skep_state::{ServiceTag, Store};
 use skep_types::load::SourceReading;
 use skep_types::object::{Service, Task, TaskState};
-use skep_types::spec::ServiceMode;
 use skep_types::{ServiceId, Time};
 use tokio::io::DuplexStream;
 
@@ -67,7 +66,7 @@ impl KnownSource {
 
 /// Returns the source of a service that follows a number, unless the service is stopped. Without tasks, no command can run.
 fn source(store: &Store, service: &Service) -> Option<Source> {
-    let has_tasks = !matches!(service.spec.mode, ServiceMode::Replicated { replicas: 0 });
+    let has_tasks = !service.spec.mode.is_stopped();
     let is_asleep = service.scale.as_ref()?.is_asleep;
     let source = store.options(service.id).scale()?.source.clone()?;
     (has_tasks || is_asleep && matches!(source, Source::Url(_))).then_some(source)

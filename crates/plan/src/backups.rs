@@ -29,7 +29,7 @@ use skep_types::backup::{BackupAttempt, BackupCheck, BackupFailure, BackupItem, 
 use skep_types::history::STACK_LABEL;
 use skep_types::object::{Node, NodeState, Service, Task, TaskState};
 use skep_types::schedule::{NextRun, OffsetChange};
-use skep_types::spec::{Availability, Labels, ServiceMode};
+use skep_types::spec::{Availability, Labels};
 use skep_types::stored_backup::{BackupInfo, StoredBackup};
 use skep_types::{MoveId, ServiceId, Time};
 use skep_units::text::brief;
@@ -112,7 +112,7 @@ pub fn revise(
     if is_new {
         records::inherit(store, service, settings, &mut state, now);
     }
-    if !is_stopped(service) {
+    if !service.spec.mode.is_stopped() {
         state.items.values_mut().for_each(|item| item.unchanged = None);
     }
     service.backup = Some(Box::new(state));
@@ -157,14 +157,9 @@ fn waits(item: &BackupItem, now: Time) -> bool {
     item.due.is_some() && item.attempt.is_none() && !is_delayed
 }
 
-/// True if a service sleeps, or a user has stopped it.
-fn is_stopped(service: &Service) -> bool {
-    matches!(service.spec.mode, ServiceMode::Replicated { replicas: 0 })
-}
-
 /// True if a user has stopped a service whose backups need its container. Nothing is wrong with them until it runs again.
 fn rests(store: &Store, service: &Service) -> bool {
-    is_stopped(service)
+    service.spec.mode.is_stopped()
         && !service.is_asleep()
         && store.options(service.id).backup().is_some_and(|settings| settings.dump.is_some())
 }
@@ -172,7 +167,7 @@ fn rests(store: &Store, service: &Service) -> bool {
 /// Returns the generation of a volume's files if no task can change them until the service starts. Tasks of other services may come and
 /// go unnoticed, so they always can.
 fn idle_generation(store: &Store, service: &Service, name: &str, source: &Source) -> Option<u64> {
-    let is_idle = is_stopped(service)
+    let is_idle = service.spec.mode.is_stopped()
         && store.tasks_of_service(service.id).all(|task| task.status.state.is_terminal())
         && volume::users(store, name).iter().all(|user| user.service.id == service.id);
     is_idle.then(|| source.claim.as_ref().map_or(0, |claim| claim.generation))
@@ -211,7 +206,7 @@ fn awaits_first(store: &Store, service: &Service, state: &BackupSchedule) -> boo
     let is_parked =
         |source: &Source| source.node.and_then(|id| store.node(id)).is_some_and(is_closed) && !has_container(source);
     sources.keys().any(|name| !state.items.contains_key(name))
-        && (is_stopped(service)
+        && (service.spec.mode.is_stopped()
             || store.tasks_of_service(service.id).any(|task| task.status.state == TaskState::Running)
             || (settings.dump.is_none() && sources.values().all(is_parked)))
 }
@@ -237,7 +232,7 @@ pub fn pending(store: &Store, now: Time) -> Vec<ServiceId> {
         let waiting = state.items.values().filter(|item| waits(item, now)).filter_map(|item| item.due);
         let becomes_overdue = |item: &&BackupItem| !item.is_overdue && item.overdue_at.is_some_and(|at| at <= now);
         let overdue = state.items.values().filter(becomes_overdue).filter_map(|item| item.overdue_at);
-        let has_woken = !is_stopped(service) && state.items.values().any(|item| item.unchanged.is_some());
+        let has_woken = !service.spec.mode.is_stopped() && state.items.values().any(|item| item.unchanged.is_some());
         let is_urgent = has_woken || awaits_first(store, service, state);
         let since = waiting.chain(next).chain(overdue).chain(is_urgent.then_some(now)).min()?;
         Some((since, service.spec.labels.get(STACK_LABEL).cloned(), service.id))

@@ -248,6 +248,12 @@ impl ServiceMode {
         }
     }
 
+    /// True for a service with 0 replicas: it sleeps, or a user has stopped it.
+    #[must_use]
+    pub fn is_stopped(&self) -> bool {
+        matches!(self, Self::Replicated { replicas: 0 })
+    }
+
     /// Name in Docker's CLI: `replicated`, `global`, `replicated-job`, `global-job`.
     #[must_use]
     pub fn as_str(&self) -> &'static str {

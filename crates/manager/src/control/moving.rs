@@ -13,7 +13,7 @@ use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::moving::{FoundVolume, MoveRequest, MoveStep, MoveView, VolumeAction, VolumeMove, VolumeOrder, VolumeReport};
 use skep_types::object::{Node, NodeState, Service, SlotKey, Task, TaskState};
 use skep_types::reason::Reason;
-use skep_types::spec::{MountKind, ServiceMode};
+use skep_types::spec::MountKind;
 use skep_types::volume::on_node;
 use skep_types::{MoveId, NodeId, ServiceId, Time};
 use tokio::time::Instant;
@@ -52,7 +52,7 @@ pub(super) async fn answer(shared: &Shared, request: MoveRequest) -> Result<Cont
     let (service, state) = latest(&store, &volume)?;
     let service_name = if service.is_carrier() { String::new() } else { service.spec.name.clone() };
     let sent = shared.moves.sent(state.id);
-    let is_idle = service.spec.mode.is_job() || service.spec.mode == ServiceMode::Replicated { replicas: 0 };
+    let is_idle = service.spec.mode.is_job() || service.spec.mode.is_stopped();
     Ok(ControlResponse::VolumeMove(Box::new(MoveView {
         state: state.clone(),
         service: service.id,

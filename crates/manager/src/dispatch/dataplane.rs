@@ -9,7 +9,7 @@ use skep_types::attach::HeldAddress;
 use skep_types::dataplane::{IngressBackend, IngressPort, IngressView, OverlayEndpoint, OverlayView, Peer, ServiceView};
 use skep_types::list::List;
 use skep_types::object::{Cluster, DaemonStop, Network, Node, NodeState, Service, Task, TaskState};
-use skep_types::spec::{NetworkAttachmentSpec, PortConfig, Protocol, PublishMode, ServiceMode};
+use skep_types::spec::{NetworkAttachmentSpec, PortConfig, Protocol, PublishMode};
 use skep_types::underlay::{NodePath, PlaneUnderlay, Probing};
 use skep_types::{Ipv4Net, NodeId};
 
@@ -68,8 +68,7 @@ fn shown_of_node(n: &Node) -> impl PartialEq + '_ {
 
 /// Whether the managers need to know when clients connect: the service may have no task, and no user has stopped it.
 pub(super) fn counts_connections(s: &Service) -> bool {
-    let is_stopped = matches!(s.spec.mode, ServiceMode::Replicated { replicas: 0 });
-    let scale = s.scale.as_ref().filter(|scale| scale.is_asleep || !is_stopped);
+    let scale = s.scale.as_ref().filter(|scale| scale.is_asleep || !s.spec.mode.is_stopped());
     scale.is_some() && skep_options::scales_to_zero(&s.spec.labels)
 }
 

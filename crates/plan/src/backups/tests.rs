@@ -6,7 +6,7 @@ use skep_options::backup::{DUMP, KEEP, SECRET, TO, ZONE};
 use skep_state::{Op, Transaction, VolumeChanges};
 use skep_types::backup::BackupMark;
 use skep_types::object::{Node, TaskState, VolumeHome};
-use skep_types::spec::{Availability, Mount, MountKind, Role, ServiceSpec};
+use skep_types::spec::{Availability, Mount, MountKind, Role, ServiceMode, ServiceSpec};
 use skep_types::{NodeId, TaskId};
 
 use super::*;

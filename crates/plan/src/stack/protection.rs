@@ -58,7 +58,8 @@ fn try_labels(spec: &mut ServiceSpec, labels: &[(&str, &str)], error: fn(Service
 
 /// Replaces the labels that the settings of the swarm give the services to which they apply.
 pub(super) fn plan(store: &Store, services: &mut [StackService], applies: &dyn Fn(&ServiceSpec) -> bool, plan: &mut StackPlan) {
-    let is_candidate = |spec: &ServiceSpec| applies(spec) && !spec.mode.is_job() && !spec.labels.contains_key(EXPIRES);
+    let is_covered = |spec: &ServiceSpec| applies(spec) && !spec.labels.contains_key(EXPIRES);
+    let is_candidate = |spec: &ServiceSpec| is_covered(spec) && !spec.mode.is_job();
     let candidates: Vec<bool> = services.iter().map(|service| is_candidate(&service.spec)).collect();
     let settings = Settings::of(store.cluster().map(|cluster| &cluster.spec.labels));
     for labels in services.iter_mut().map(|service| &mut service.spec.labels) {
@@ -73,11 +74,9 @@ pub(super) fn plan(store: &Store, services: &mut [StackService], applies: &dyn F
         let is_tied = specs().any(needs_node);
         let has_standby_label = specs().any(|spec| spec.labels.contains_key(standby::COPIES));
         let mut members: Vec<usize> = group.iter().copied().filter(|position| candidates[*position]).collect();
-        let is_unprotected_job =
-            |spec: &&ServiceSpec| applies(spec) && spec.mode.is_job() && !spec.labels.contains_key(EXPIRES);
         if members.is_empty() && settings.target.is_some() && specs().all(|spec| backup::first_label(&spec.labels).is_none()) {
             let cause = || PlacementCause::NoBackups("only jobs use its volumes".to_owned());
-            plan.placements.extend(specs().filter(is_unprotected_job).map(|spec| (spec.name.clone(), cause())));
+            plan.placements.extend(specs().filter(|spec| is_covered(spec)).map(|spec| (spec.name.clone(), cause())));
         }
         // One service makes the backups of all. The order of the files changes with their dependencies, so the names decide.
         let writes = |spec: &ServiceSpec| {

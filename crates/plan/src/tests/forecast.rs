@@ -35,7 +35,9 @@ fn expected(w: &Testbed, effects: &[TaskForecast]) -> BTreeMap<u64, NodeId> {
         assert_eq!(effect.from, places.get(&effect.slot).copied(), "{effect:?}");
         match effect.outcome {
             ForecastOutcome::Runs(node) => places.insert(effect.slot, node),
-            _ => places.remove(&effect.slot),
+            ForecastOutcome::Stops | ForecastOutcome::Waits(_) | ForecastOutcome::Idle(_) | ForecastOutcome::Standby { .. } => {
+                places.remove(&effect.slot)
+            }
         };
     }
     places

@@ -81,7 +81,7 @@ function scaleHistory() {
 }
 
 export function firstVolumes(world) {
-  return isShop(world) ? VOLUMES.map(([Name, node, service]) => ({ Name, NodeID: nodeId(world, node), Services: [service], Constraints: ["node.role==worker"], Copies: [] })) : [];
+  return isShop(world) ? VOLUMES.map(([Name, node, service]) => ({ Name, NodeID: nodeId(world, node), Services: [service], Copies: [] })) : [];
 }
 
 function records({ world }) {

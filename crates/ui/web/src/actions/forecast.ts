@@ -13,7 +13,7 @@ export interface Forecast {
   /** Slots with files on a drained node, but no task. */
   Idle?: { Service: string; Volumes: string[]; MoveTo?: string }[];
   /** Standbys of the volumes on a drained node. One with `FailsOver` takes over at once. */
-  Standbys?: { To: string; Volumes: string[]; FailsOver?: boolean }[];
+  Standbys?: { To?: string; Volumes: string[]; FailsOver?: boolean }[];
 }
 
 /** Names of objects by ID. */
