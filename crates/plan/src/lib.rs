@@ -58,7 +58,7 @@ mod weight;
 
 use std::collections::BTreeSet;
 
-pub use placement::{Needs, Occupants, by_reason, lasting_refusal};
+pub use placement::{Needs, Occupants, by_reason, lack_of_room};
 use skep_state::{Store, Transaction};
 use skep_types::load::LoadReadings;
 use skep_types::object::{NodeState, Service, SlotKey, Task};

@@ -28,7 +28,7 @@ use skep_types::{MoveId, NodeId, ServiceId, Time};
 
 use crate::constraint::{fits_all, repinned};
 use crate::volume::{self, Ties, User, is_held};
-use crate::{group, standby};
+use crate::{group, lack_of_room, standby};
 
 /// Max duration of the last pass. Meanwhile, the service does not run.
 pub const MAX_LAST_PASS: Duration = Duration::from_secs(30);
@@ -204,6 +204,22 @@ pub fn desired_task<'a>(store: &'a Store, service: &Service, slot: u64) -> Optio
     tasks.max_by_key(|task| (task.meta.created_at, task.id))
 }
 
+/// Returns a slot and all others that move with its volumes.
+#[must_use]
+pub fn moved_users(store: &Store, service: &Arc<Service>, slot: u64) -> Vec<User> {
+    let users = volume::tied(store, volume::names(store, service, slot)).users;
+    if users.is_empty() { volume::with_group(store, User { service: Arc::clone(service), slot }) } else { users }
+}
+
+/// Stops the tasks, unless other ones have taken their room on the target during the copy.
+fn stop_or_cancel(store: &Store, service: &Service, state: &VolumeMove) -> Verdict {
+    let lack = store
+        .service(service.id)
+        .zip(store.node(state.to))
+        .and_then(|(service, target)| lack_of_room(store, &moved_users(store, service, state.slot), target));
+    lack.map_or(Verdict::Enter(MoveStep::Stopping), Verdict::Cancel)
+}
+
 /// Returns the reason why a move cannot continue.
 fn obstacle(store: &Store, service: &Service, state: &VolumeMove) -> Option<String> {
     let (from, to) = (name(store, state.from), name(store, state.to));
@@ -317,7 +333,7 @@ pub fn judge(store: &Store, service: &Service, state: &VolumeMove, reports: &Rep
         MoveStep::Copying if both => Verdict::Enter(MoveStep::Preparing),
         MoveStep::Preparing => match &reports.command {
             Some(Err(text)) => Verdict::Cancel(format!("the command of skep.volume.before failed: {text}")),
-            Some(Ok(())) if both => Verdict::Enter(MoveStep::Stopping),
+            Some(Ok(())) if both => stop_or_cancel(store, service, state),
             _ => Verdict::Wait,
         },
         MoveStep::Stopping if has_stopped(store, service, state) => Verdict::Enter(MoveStep::LastPass),

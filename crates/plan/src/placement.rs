@@ -2,6 +2,7 @@
 //! together. Only as many nodes are examined as the tasks need, so placing a task in a large cluster is cheap. A task
 //! that has a node is never moved.
 
+mod arrivals;
 mod beside;
 mod filter;
 mod generic;
@@ -27,10 +28,11 @@ use skep_types::{NodeId, ServiceId, TaskId};
 
 use crate::Dirty;
 use crate::draft::Draft;
+pub use arrivals::lack_of_room;
 pub(crate) use beside::must_make_room;
 use filter::Group;
-pub(crate) use missing::missing;
-pub use missing::{by_reason, lasting_refusal};
+pub use missing::by_reason;
+pub(crate) use missing::{lasting_refusal, missing};
 pub(crate) use moves::{Move, next_move};
 use needs::NodeNeeds;
 pub use needs::{Needs, Occupants};

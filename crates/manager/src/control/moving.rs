@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skep_plan::constraint::{fits_all, repinned};
-use skep_plan::moving::{Verdict, carrier, change, desired_task, in_progress, slot_volumes};
+use skep_plan::moving::{Verdict, carrier, change, in_progress, moved_users, slot_volumes};
 use skep_plan::volume::{User, has_files, names, tied, users};
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
@@ -169,6 +169,10 @@ async fn begin(shared: &Shared, volume: &str, (from, to): (&str, &str), changes:
     while is_ending(&shared.store(), found.service.id, volume) && Instant::now() < until {
         tokio::time::sleep(POLL).await;
     }
+    let store = shared.store();
+    if let Some(lack) = skep_plan::lack_of_room(&store, &moved_users(&store, &found.service, found.slot), &target) {
+        return Err(refused(format!("{lack}: make room there, or choose another node")));
+    }
     let id = MoveId(shared.clock.new_id());
     let order = || VolumeOrder { id, volumes: found.volumes.clone(), action: VolumeAction::Inspect };
     let (here, there) = tokio::join!(moving::order(shared, source.id, order()), moving::order(shared, target.id, order()));
@@ -248,7 +252,7 @@ fn find(store: &Store, volume: &str, from: Option<NodeId>, target: &Node, repin:
         // A running task also has the volumes without a record on its node.
         volumes.extend(slot_volumes(&first.service, first.slot));
     }
-    let users = if ties.users.is_empty() { vec![first.clone()] } else { ties.users };
+    let users = moved_users(store, &first.service, first.slot);
     let host = &target.description.hostname;
     if from == target.id {
         return Err(refused(format!("{volume} is on {host} already")));
@@ -270,10 +274,6 @@ fn find(store: &Store, volume: &str, from: Option<NodeId>, target: &Node, repin:
             )));
         }
         check_constraints(store, &user.service, from, target, repin)?;
-        // With `repin`, the present constraints exclude the target.
-        if !repin && desired_task(store, &user.service, user.slot).is_some() {
-            check_room(store, &user.service, target)?;
-        }
     }
     let tasks = users.iter().flat_map(|user| store.tasks_of_slot(user.service.id, SlotKey::number(user.slot)));
     let containers = tasks.map(|task| task.container_name()).collect();
@@ -316,16 +316,6 @@ fn running(store: &Store, volume: &str, from: Option<NodeId>) -> Result<(User, N
         return Err(refused(format!("{service_name} is a job: move its volume when it has ended")));
     }
     Ok((User { service: Arc::clone(service), slot: task.slot }, from))
-}
-
-/// Checks that the target of a move has the resources and ports for a task. Otherwise the move would stop it, and then wait in vain.
-fn check_room(store: &Store, service: &Service, target: &Node) -> Result<(), ControlError> {
-    let host = &target.description.hostname;
-    let lacks = skep_plan::lasting_refusal(store, service, target).join(", ");
-    if lacks.is_empty() {
-        return Ok(());
-    }
-    Err(refused(format!("{} cannot run on {host} ({lacks}): make room there, or choose another node", service.spec.name)))
 }
 
 /// Checks that the constraints of a service permit the target of a move.

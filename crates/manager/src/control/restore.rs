@@ -69,7 +69,8 @@ fn default_node(store: &Store, request: &BackupRequest, home: Option<NodeId>, ti
     let ranked = store.ranked().filter_map(|(_, id)| store.node(id)).chain(store.nodes());
     let rank = |node: &&Arc<Node>| {
         let is_unsuitable = |repin| home.is_some_and(|from| restore::unsuitable(store, ties, (from, node.id), repin).is_some());
-        (node.description.is_outdated(), is_unsuitable(request.repin), is_unsuitable(true))
+        let is_full = skep_plan::lack_of_room(store, &ties.users, node).is_some();
+        (node.description.is_outdated(), is_unsuitable(request.repin), is_unsuitable(true), is_full)
     };
     ranked.filter(is_ready).min_by_key(rank).cloned().ok_or_else(|| refused("no node is ready".to_owned()))
 }

@@ -93,7 +93,8 @@ impl Group {
         Some(group)
     }
 
-    fn alone(store: &Store, service: ServiceId, revision: u64, ports: &[PortConfig]) -> Option<Self> {
+    /// The same without the members of its service.
+    pub(super) fn alone(store: &Store, service: ServiceId, revision: u64, ports: &[PortConfig]) -> Option<Self> {
         let spec = store.revision(service, revision)?.clone();
         let host_ports = ports.iter().filter(|placement| placement.mode == PublishMode::Host && placement.published != 0);
         let preferences = spec.placement.preferences.iter().filter_map(|s| {

@@ -64,8 +64,7 @@ pub(crate) fn missing(store: &Store, task: &Task) -> String {
 
 /// Returns what prevents a node from running the next task of a service. Leaves out what passes within seconds: a node that is busy, or
 /// that a new leader has not heard yet.
-#[must_use]
-pub fn lasting_refusal(store: &Store, service: &Service, node: &Node) -> Vec<String> {
+pub(crate) fn lasting_refusal(store: &Store, service: &Service, node: &Node) -> Vec<String> {
     let refusal = if node.state == NodeState::Unknown { closure(node) } else { refusal(node) };
     let lacks = || {
         let group = Group::with_ports(store, service.id, service.revision, &service.ports);

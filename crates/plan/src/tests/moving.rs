@@ -180,6 +180,32 @@ fn constraints_follow_the_volumes_if_requested() {
 }
 
 #[test]
+fn tasks_stop_only_if_all_of_them_have_room_on_the_target() {
+    for (mebibytes, lack) in [(4, None), (3, Some("beside the tasks that move with it (needs 2")), (1, Some("(needs 2"))] {
+        let mut m = Moving::new();
+        let bound = vec![format!("node.hostname==host{}", m.from)];
+        m.w.update(|s| {
+            s.task.resources.reserve_memory = 2 << 20;
+            s.task.placement.constraints = bound;
+        });
+        m.w.pass(60);
+        let mut service = Service::clone(m.w.store.service(S).unwrap());
+        let other = ServiceSpec { name: "archiver".into(), ..service.spec.clone() };
+        service.volume_move.as_mut().unwrap().repin = true;
+        m.w.write(vec![Op::PutService(Box::new(service))]);
+        m.w.service_of(ServiceId(S.0 + 1), other);
+        m.reach(MoveStep::Preparing);
+        let before = m.w.running();
+        m.w.node(m.to, |n| n.description.memory = mebibytes << 20);
+        match (m.decide(&complete()), lack) {
+            (Verdict::Cancel(text), Some(lack)) => assert!(text.contains(lack) && m.w.running() == before, "{text}"),
+            (Verdict::Enter(MoveStep::Stopping), None) => m.reach(MoveStep::Done),
+            other => panic!("{mebibytes} MiB: {other:?}"),
+        }
+    }
+}
+
+#[test]
 fn last_pass_has_a_time_limit() {
     let mut m = Moving::new();
     m.reach(MoveStep::LastPass);

@@ -118,7 +118,7 @@ pub fn users(store: &Store, name: &str) -> Vec<User> {
 }
 
 /// Returns a user, and the same slot of the other services of its group.
-fn with_group(store: &Store, user: User) -> Vec<User> {
+pub(crate) fn with_group(store: &Store, user: User) -> Vec<User> {
     let (partners, slot) = (group::partners(store, &user.service), user.slot);
     partners.into_iter().map(|other| User { service: Arc::clone(other), slot }).chain([user]).collect()
 }

@@ -145,7 +145,9 @@ fn move_to_a_node_without_room_never_stops_the_service() {
     let rival = format!("--name rival --reserve-cpu {} --constraint node.hostname=={other}", cpus.trim());
     let _ = skep(&bed, &format!("service create --quiet {rival} busybox sleep 100000")).ok();
     let before = bed.await_running("manager", "db", 1);
-    skep(&bed, &format!("volume move pg {other}")).fails(&format!("db cannot run on {other} (needs"));
+    for flag in ["", "--detach ", "--detach --repin "] {
+        skep(&bed, &format!("volume move {flag}pg {other}")).fails(&format!("db cannot run on {other} (needs"));
+    }
     assert_eq!(bed.await_running("manager", "db", 1)[0].id, before[0].id);
 }
 
