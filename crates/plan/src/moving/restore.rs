@@ -13,6 +13,7 @@ use skep_state::Store;
 use skep_types::moving::{MoveStep, OrderState, VolumeAction, VolumeMove, VolumeReport};
 use skep_types::object::{NodeState, Service, Task, TaskState};
 use skep_types::restore::Restore;
+use skep_types::spec::Availability;
 use skep_types::stamp::ClaimedFiles;
 use skep_types::volume_record::VolumeRecord;
 use skep_types::{MoveId, NodeId, Time};
@@ -133,12 +134,14 @@ fn has_stopped(store: &Store, service: &Service, state: &VolumeMove) -> bool {
     !store.tasks_of_node(state.from).any(|task| uses(task, service, state) && may_run(task))
 }
 
-/// True if the services have started with the restored files, or cannot because another volume of theirs is elsewhere.
+/// True if the services have started with the restored files, or cannot because another volume of theirs is elsewhere, or a user has
+/// drained the node.
 fn has_started(store: &Store, service: &Service, state: &VolumeMove) -> bool {
     let ties = recorded(store, service, state);
     let is_elsewhere = |name: &String| store.volume(name).is_some_and(|record| record.holder != state.to);
     let services = ties.users.iter().filter(|user| !user.service.spec.mode.is_job());
     ties.volumes.iter().any(is_elsewhere)
+        || store.node(state.to).is_some_and(|node| node.spec.availability == Availability::Drain)
         || services.flat_map(|user| user.tasks(store)).all(|task| task.running_since.is_some())
 }
 

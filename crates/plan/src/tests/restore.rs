@@ -99,6 +99,18 @@ fn all_users_stop_and_start_with_the_restored_files() {
 }
 
 #[test]
+fn restore_on_a_drained_holder_waits_for_no_task() {
+    let mut r = Restoring::new();
+    r.w.node(r.holder, |node| node.spec.availability = Availability::Drain);
+    r.w.pass(60);
+    r.begin(r.holder);
+    r.reach(MoveStep::Done);
+    r.w.node(r.holder, |node| node.spec.availability = Availability::Active);
+    r.w.pass(60);
+    assert_eq!(r.running(), [(r.holder, true); 2]);
+}
+
+#[test]
 fn restore_needs_no_holder() {
     let mut r = Restoring::new();
     r.w.node(r.holder, |node| node.state = NodeState::Down);
