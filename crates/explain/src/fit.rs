@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use skep_plan::{Needs, Occupants, by_reason};
 use skep_types::NodeId;
 use skep_types::object::{Node, NodeDescription};
@@ -20,19 +20,11 @@ const MAX_EXCLUDED: usize = 5;
 pub(crate) fn shortcomings(task: &Value, service: &Value, swarm: Swarm<'_>, names: &Names) -> Vec<String> {
     let own = text(task, "/NodeID");
     let accepts = |n: &&Value| text(n, "/Status/State") == "ready" && text(n, "/Spec/Availability") == "active";
-    let label = skep_options::value(&labels(service, "/Spec/Labels"), skep_options::USERNS).map(|mode| mode.to_string());
-    let userns = label.unwrap_or_else(|| text(task, "/Spec/ContainerSpec/HostConfig/UsernsMode").to_owned());
-    let needs = Needs::new(Arc::new(TaskSpec { userns, ..spec(task) }), host_ports(service, "/Endpoint/Ports").collect());
+    let needs = needs(task, service);
     // The task of a global service belongs to one node.
     let nodes = swarm.nodes.iter().filter(accepts).filter(|n| own.is_empty() || text(n, "/ID") == own);
     let by_node = grouped(swarm.tasks, "NodeID");
-    let occupants = |n: &Value| {
-        let mut tasks = Tasks::of(by_node.get(text(n, "/ID")).map_or(&[], Vec::as_slice), task, names);
-        if let Some(sums) = n.get("Reserved") {
-            tasks.reserved = (number(sums, "/NanoCPUs"), number(sums, "/MemoryBytes"));
-        }
-        tasks
-    };
+    let occupants = |n: &Value| Tasks::of(by_node.get(text(n, "/ID")).map_or(&[], Vec::as_slice), task, names).with_sums(n);
     let constraints = spec(task).placement.constraints;
     let (mut shown, mut excluded): (Vec<_>, Vec<_>) =
         nodes.map(|n| (n, node(n))).partition(|(_, node)| skep_plan::constraint::fits_all(&constraints, node));
@@ -42,6 +34,18 @@ pub(crate) fn shortcomings(task: &Value, service: &Value, swarm: Swarm<'_>, name
     let lacks = shown.iter().map(|(n, node)| (names.node(text(n, "/ID")), needs.lacks(node, &occupants(n))));
     let others = (!excluded.is_empty()).then(|| format!("{} other nodes do not meet the constraints", excluded.len()));
     by_reason(lacks).into_iter().chain(others).map(|line| format!("    {line}")).collect()
+}
+
+/// Returns what a node lacks for the next task of a service. Ports and generic resources count as free: only the list of tasks has their use.
+pub(crate) fn lacks(service: &Value, host: &Value) -> Vec<String> {
+    let task = json!({"Spec": service["Spec"]["TaskTemplate"]});
+    needs(&task, service).lacks(&node(host), &Tasks::default().with_sums(host))
+}
+
+fn needs(task: &Value, service: &Value) -> Needs {
+    let label = skep_options::value(&labels(service, "/Spec/Labels"), skep_options::USERNS).map(|mode| mode.to_string());
+    let userns = label.unwrap_or_else(|| text(task, "/Spec/ContainerSpec/HostConfig/UsernsMode").to_owned());
+    Needs::new(Arc::new(TaskSpec { userns, ..spec(task) }), host_ports(service, "/Endpoint/Ports").collect())
 }
 
 /// Returns the nodes that meet the constraints of a service's spec.
@@ -200,6 +204,14 @@ impl Tasks {
             out.same_service += u64::from(task["ServiceID"] == waits["ServiceID"]);
         }
         out
+    }
+
+    /// Takes the reservations from the sums of a node, if it has them.
+    fn with_sums(mut self, node: &Value) -> Self {
+        if let Some(sums) = node.get("Reserved") {
+            self.reserved = (number(sums, "/NanoCPUs"), number(sums, "/MemoryBytes"));
+        }
+        self
     }
 
     fn port(&self, protocol: Protocol, port: u16) -> Option<&String> {

@@ -1,13 +1,13 @@
 //! The standbys of a service: whether they could take over, and what their last failover has cost.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use skep_options::standby::COPIES;
 use skep_units::date::{Moment, parse, split};
 
 use crate::scale::clock;
-use crate::{Names, is_asleep, listed, local_volumes, text};
+use crate::{Names, fit, is_asleep, listed, local_volumes, text};
 
 /// Time for which a failover is described, in nanoseconds: a week.
 const RECENT: Moment = 7 * 86_400_000_000_000;
@@ -46,19 +46,45 @@ pub(crate) fn closed_state(node: &Value) -> Option<&'static str> {
     }
 }
 
+/// Returns what the node of a standby lacks for the task. During a takeover or a move, the task itself may have taken the room.
+fn lack(service: &Value, standby: &Value, host: &Value) -> Option<String> {
+    let is_moving = !matches!(text(service, "/VolumeMove/Step"), "" | "done" | "cancelled");
+    if is_moving || matches!(text(standby, "/State"), "taking-over" | "installing") {
+        return None;
+    }
+    Some(fit::lacks(service, host).join(", ")).filter(|text| !text.is_empty())
+}
+
+/// Returns the line about a standby whose node cannot run the task.
+fn blocked(service: &Value, standby: &Value, host: &Value, names: &Names) -> Option<String> {
+    let node = names.node(text(host, "/ID"));
+    Some(match closed_state(host) {
+        Some(state) => {
+            format!("    It cannot take over while {node} is {state}: skep node update --availability active {node}")
+        }
+        None => format!(
+            "    It cannot take over ({node}: {}). Remove that cause, or exclude {node} with a constraint to get another standby",
+            lack(service, standby, host)?
+        ),
+    })
+}
+
 /// Names the running services that request a standby and lack one that could take over. `services` are all of the swarm, with their
 /// `ServiceStatus`.
 #[must_use]
 pub fn without_standby(services: &[Value], nodes: &[Value]) -> Option<String> {
-    let closed: BTreeSet<&str> =
-        nodes.iter().filter(|node| closed_state(node).is_some()).map(|node| text(node, "/ID")).collect();
-    let is_usable = |standby: &&Value| !closed.contains(text(standby, "/Node"));
+    let by_id: BTreeMap<&str, &Value> = nodes.iter().map(|node| (text(node, "/ID"), node)).collect();
+    let is_usable = |service: &Value, standby: &Value| {
+        by_id
+            .get(text(standby, "/Node"))
+            .is_none_or(|host| closed_state(host).is_none() && lack(service, standby, host).is_none())
+    };
     // The standby of a shared volume is listed with only one of its users.
-    let standbys = services.iter().flat_map(|service| rows(service, "Standbys")).filter(is_usable);
+    let standbys = services.iter().flat_map(|service| rows(service, "Standbys").filter(|row| is_usable(service, row)));
     let copied: BTreeSet<&str> = standbys.flat_map(|row| rows(row, "Volumes")).filter_map(Value::as_str).collect();
     let lacks = |service: &&Value| {
         let running = service["ServiceStatus"]["RunningTasks"].as_u64().unwrap_or(0);
-        let own = rows(service, "Standbys").filter(is_usable).count() as u64;
+        let own = rows(service, "Standbys").filter(|row| is_usable(service, row)).count() as u64;
         slots(service).any(|slot| own < slot && slot <= running)
             && local_volumes(&service["Spec"]["TaskTemplate"]).iter().any(|name| !copied.contains(name))
     };
@@ -127,10 +153,7 @@ pub(crate) fn lines(service: &Value, running: &[&Value], nodes: &[Value], names:
             Some(standby) => {
                 lines.push(describe(&task, standby, names, now));
                 let host = nodes.iter().find(|node| node["ID"] == standby["Node"]);
-                lines.extend(host.and_then(closed_state).map(|state| {
-                    let node = names.node(text(standby, "/Node"));
-                    format!("    It cannot take over while {node} is {state}: skep node update --availability active {node}")
-                }));
+                lines.extend(host.and_then(|host| blocked(service, standby, host, names)));
                 lines.extend(quorum(&task, standby, nodes, names));
             }
             None if is_asleep(service) => lines.push(format!("  {task} has no standby. It can get one when it runs again")),
@@ -214,5 +237,14 @@ mod tests {
         assert_eq!(without_standby(&all, &drained).as_deref(), Some(expected));
         let cause = &lines(&all[0], &[], &drained, &Names::new([], &drained), 0)[1];
         assert_eq!(cause, "    It cannot take over while n2 is drained: skep node update --availability active n2");
+
+        all[0]["Spec"]["TaskTemplate"]["Resources"] = json!({"Reservations": {"MemoryBytes": 2 << 20}});
+        let description = json!({"Hostname": "n2", "Resources": {"MemoryBytes": 4 << 20}});
+        let mut nodes = [json!({"ID": "n2", "Description": description, "Reserved": {"MemoryBytes": 2 << 20}})];
+        assert_eq!(without_standby(&all, &nodes), None);
+        nodes[0]["Reserved"]["MemoryBytes"] = json!(3 << 20);
+        assert_eq!(without_standby(&all, &nodes).as_deref(), Some(expected));
+        let cause = &lines(&all[0], &[], &nodes, &Names::new([], &nodes), 0)[1];
+        assert!(cause.starts_with("    It cannot take over (n2: needs 2"), "{cause}");
     }
 }

@@ -23,7 +23,7 @@ use skep_types::{MoveId, NodeId, Time, backup};
 use crate::constraint::admits;
 use crate::moving::{desired_task, image_order, in_progress, installed, name, slot_volumes};
 use crate::needs_no_update;
-use crate::placement::can_run;
+use crate::placement::{can_run, lasting_refusal};
 use crate::volume::{self, Ties, User, is_returning};
 pub use ends::add_ends;
 pub use step::{PrimaryState, StandbyFacts, StandbyVerdict, judge_standby};
@@ -183,11 +183,22 @@ pub(crate) fn needs_node(store: &Store, service: &Service, slot: u64) -> bool {
     desired_task(store, service, slot).is_some() || sleeps(service, slot)
 }
 
-/// True if the slot of a standby needs a node, and could run on the one with the copy.
+/// Returns the reason why the slot of a standby does not continue on the node with the copy. Leaves out what passes within seconds.
+pub(crate) fn obstacle(store: &Store, service: &Service, standby: &Standby) -> Option<String> {
+    if is_moving(store, standby) {
+        return Some("the volumes are being moved".to_owned());
+    }
+    if !needs_node(store, service, standby.slot) {
+        return Some(format!("{} has no task", service.spec.name));
+    }
+    let Some(node) = store.node(standby.node) else { return Some("its node was removed".to_owned()) };
+    let reasons = lasting_refusal(store, service, node);
+    (!reasons.is_empty()).then(|| format!("{}: {}", node.name(), reasons.join(", ")))
+}
+
+/// True if the slot of a standby needs a node, and could run on the one with the copy now.
 fn can_take_over(store: &Store, service: &Service, standby: &Standby) -> bool {
-    !is_moving(store, standby)
-        && needs_node(store, service, standby.slot)
-        && store.node(standby.node).is_some_and(|node| could_run(store, service, node))
+    store.node(standby.node).is_some_and(|node| node.accepts_tasks()) && obstacle(store, service, standby).is_none()
 }
 
 /// True if the managers have no quorum without a node. A primary that loses its standby needs them to continue, so the loss of such a
@@ -262,7 +273,7 @@ fn choose(store: &Store, service: &Service, slot: u64, primary: NodeId) -> Optio
 }
 
 /// True if the files of a standby's primary are being copied to another node, which does not use them yet.
-pub(crate) fn is_moving(store: &Store, standby: &Standby) -> bool {
+fn is_moving(store: &Store, standby: &Standby) -> bool {
     standby.volumes.iter().any(|name| in_progress(store, name).is_some_and(|(_, state)| state.from == standby.primary))
 }
 
@@ -489,6 +500,14 @@ pub(crate) fn problem(store: &Store, service: &Service) -> Option<(Option<Time>,
             Some(error) => Some(format!("the standby on {node} is not up to date: {error}")),
             None if standby.step == StandbyStep::Outdated && standby.version > 1 => {
                 Some(format!("the standby on {node} is not up to date"))
+            }
+            None if standby.step == StandbyStep::Current && !is_moving(store, standby) => {
+                // A node that is down has its own alert, and one that a user has closed needs none.
+                let is_open =
+                    |host: &&Arc<Node>| host.state != NodeState::Down && host.spec.availability == Availability::Active;
+                let host = store.node(standby.node).filter(is_open)?;
+                let lacks = lasting_refusal(store, service, host).join(", ");
+                (!lacks.is_empty()).then(|| format!("the standby on {node} cannot run the task: {lacks}"))
             }
             None => None,
         }

@@ -8,8 +8,8 @@ use skep_types::forecast::{ForecastOutcome, TaskForecast};
 use skep_types::object::{Node, NodeState, Service};
 use skep_types::standby::{Standby, StandbyStep};
 
+use crate::standby;
 use crate::volume::{self, is_returning};
-use crate::{placement, standby};
 
 /// Returns the standbys of the volumes on a node, and those that are missing. `drained` is the node as it would be after the change.
 #[must_use]
@@ -72,13 +72,5 @@ fn obstacle(store: &Store, service: &Service, standby: &Standby, drained: &Node)
     if drained.description.is_outdated() {
         return Some(format!("{name} must be upgraded first"));
     }
-    if standby::is_moving(store, standby) {
-        return Some("the volumes are being moved".to_owned());
-    }
-    if !standby::needs_node(store, service, standby.slot) {
-        return Some(format!("{} has no task", service.spec.name));
-    }
-    let Some(node) = store.node(standby.node) else { return Some("its node was removed".to_owned()) };
-    let reasons = placement::lasting_refusal(store, service, node);
-    (!reasons.is_empty()).then(|| format!("{}: {}", node.name(), reasons.join(", ")))
+    standby::obstacle(store, service, standby)
 }

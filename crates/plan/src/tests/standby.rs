@@ -159,6 +159,17 @@ fn forecast_of_a_drain_names_the_missing_standby_of_a_stopped_service() {
 }
 
 #[test]
+fn standby_without_room_for_the_task_is_a_problem() {
+    let mut w = Testbed::protected_with(2, |spec| spec.task.resources.reserve_memory = 1 << 20);
+    let problem = |w: &Testbed| crate::standby::problem(&w.store, w.store.service(S).unwrap()).map(|(_, text)| text);
+    assert_eq!(problem(&w), None);
+    w.node(w.standby().node.0, |n| n.description.memory = 1);
+    assert!(problem(&w).unwrap().contains("cannot run the task: needs 1"), "{:?}", problem(&w));
+    w.node(w.standby().node.0, |n| n.spec.availability = Availability::Pause);
+    assert_eq!(problem(&w), None);
+}
+
+#[test]
 fn new_leader_still_expects_a_takeover() {
     let mut w = Testbed::protected(3);
     let old = w.standby();
