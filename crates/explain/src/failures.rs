@@ -7,7 +7,7 @@ use skep_own_api::forecast::{Forecast, TaskEffect};
 use skep_own_api::swarm::{LossProblem, NodeLoss};
 use skep_types::migrations::is_outdated_version;
 
-use crate::{Names, local_volumes, standby, text};
+use crate::{Names, slot_volumes, standby, text};
 
 /// Managers that tolerate the loss of one.
 const SAFE_MANAGERS: usize = 3;
@@ -271,7 +271,12 @@ fn waiting(forecast: &Forecast, (node, hostname): (&str, &str), services: &ById<
                 _ if service["Standbys"].is_null() => "It has no standby yet, which needs a second node that can run it",
                 _ => "Its standby is not up to date",
             };
-            format!("only {hostname} has its volume {}. {remedy}", local_volumes(&service["Spec"]["TaskTemplate"]).join(", "))
+            let of_slot = |row: &TaskEffect| slot_volumes(&service["Spec"]["TaskTemplate"], id, names.service(id), row.slot);
+            let mut volumes: Vec<String> =
+                forecast.waits.iter().filter(|row| row.service_id() == *id).flat_map(of_slot).collect();
+            let mut seen = BTreeSet::new();
+            volumes.retain(|name| seen.insert(name.clone()));
+            format!("only {hostname} has its volume {}. {remedy}", volumes.join(", "))
         } else {
             other_nodes(reason, hostname)
         };
@@ -369,6 +374,15 @@ mod tests {
                 "one waits: there is no other node → ",
             ]
         );
+    }
+
+    #[test]
+    fn volume_of_a_slot_is_named_without_its_placeholder() {
+        let nodes = [node("a", "worker", ""), node("b", "worker", "")];
+        let task = json!({"ContainerSpec": {"Mounts": [{"Type": "volume", "Source": "pg-{{.Task.Slot}}"}]}});
+        let services = [json!({"ID": "db", "Spec": {"Name": "db", "TaskTemplate": task}})];
+        let found = texts(&nodes, &services, &json!({"Waits": [{"Service": "db", "Slot": 2, "NeedsFiles": true}]}));
+        assert!(found[0].contains("only a has its volume pg-2. "), "{found:?}");
     }
 
     #[test]

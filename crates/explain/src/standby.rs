@@ -13,6 +13,8 @@ use crate::{Names, fit, is_asleep, listed, local_volumes, text};
 const RECENT: Moment = 7 * 86_400_000_000_000;
 /// Time after a failover within which the managers choose the next standby, in nanoseconds: a minute.
 const CHOOSING: Moment = 60_000_000_000;
+/// Max lines about files that prevent a standby. One free node is enough.
+const MAX_UNRELATED: usize = 4;
 
 fn rows<'a>(service: &'a Value, key: &str) -> impl DoubleEndedIterator<Item = &'a Value> {
     service[key].as_array().into_iter().flatten()
@@ -119,6 +121,13 @@ fn quorum(task: &str, standby: &Value, nodes: &[Value], names: &Names) -> Option
     })
 }
 
+/// Describes files that prevent a standby on their node.
+fn unrelated(row: &Value, names: &Names) -> String {
+    let volume = text(row, "/Volume");
+    let node = names.node(text(row, "/NodeID"));
+    format!("    {node} has other files in {volume}. If you no longer need them: skep volume rm --node {node} {volume}")
+}
+
 /// Describes a failover.
 fn failover(task: &str, failover: &Value, nodes: &[Value], names: &Names, now: Moment) -> String {
     let is_member = nodes.iter().any(|node| node["ID"] == failover["From"]);
@@ -160,10 +169,14 @@ pub(crate) fn lines(service: &Value, running: &[&Value], nodes: &[Value], names:
             None if last.is_some_and(|row| is_within(row, CHOOSING)) => {
                 lines.push(format!("  {task} has no standby yet. It gets a new one shortly, if another node can run it"));
             }
-            None if running.iter().any(|task| task["Slot"] == slot) => lines.push(format!(
-                "  {task} has no standby: it needs a second node that is ready, has room for the task, and has no \
+            None if running.iter().any(|task| task["Slot"] == slot) => {
+                lines.push(format!(
+                    "  {task} has no standby: it needs a second node that is ready, has room for the task, and has no \
                  other files under the names of its volumes (skep volume ls --swarm)"
-            )),
+                ));
+                let own = rows(service, "UnrelatedFiles").filter(|row| row["Slot"] == slot);
+                lines.extend(own.take(MAX_UNRELATED).map(|row| unrelated(row, names)));
+            }
             None => {}
         }
     }
@@ -185,6 +198,8 @@ mod tests {
         let mut service = json!({"Spec": {"Name": "db", "Labels": {COPIES: "2"}, "Mode": {"Replicated": {"Replicas": 1}}}});
         let of = |service: &Value| lines(service, &[&json!({"Slot": 1, "NodeID": "node3"})], &nodes, &names, now);
         assert!(of(&service)[0].starts_with("  db.1 has no standby: "));
+        service["UnrelatedFiles"] = json!([{"Slot": 1, "Volume": "pg", "NodeID": "node1"}]);
+        assert!(of(&service)[1].ends_with(": skep volume rm --node node1 pg"));
         service["Standbys"] = json!([{"Slot": 1, "Volumes": ["pg"], "Primary": "node1", "Node": "node3", "State": "current"}]);
         assert_eq!(of(&service), ["  db.1: its standby on node3 is up to date"]);
         assert_eq!((protected(&service, "node1"), protected(&service, "node3"), has_failed(&service)), (1, 0, false));

@@ -77,6 +77,19 @@ pub struct NodeVolume {
     pub discarded: Option<VolumeFiles>,
 }
 
+impl NodeVolume {
+    /// True for files that are no earlier copy of those with this origin. They must not be replaced without a user's consent.
+    #[must_use]
+    pub fn is_unrelated(&self, origin: Option<OriginId>) -> bool {
+        // Files that were received get their stamp with the first task that uses them.
+        let is_copy = |files: VolumeFiles| {
+            origin.is_none_or(|origin| origin == files.stamp.origin)
+                || (files.installed.is_some() && files.stamp.generation == 0)
+        };
+        self.has_options || (!self.is_empty && !self.files.is_none_or(is_copy))
+    }
+}
+
 /// The named volumes on the disks of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct NodeVolumes {

@@ -4,8 +4,9 @@ use std::borrow::Borrow;
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
+use skep_options::volume::recorded_names;
 use skep_types::Time;
-use skep_types::control::ControlRequest;
+use skep_types::control::{ControlRequest, NodeView};
 use skep_types::object::Service;
 use skep_types::standby::{Failover, Standby};
 use skep_types::volume_record::{MAX_SLOT, slot_name};
@@ -19,13 +20,18 @@ fn lacks_standby(service: &Service) -> bool {
     skep_options::standby::is_requested(&service.spec.labels) && (service.standbys.len() as u64) < service.spec.mode.replicas()
 }
 
+/// Returns the slots that should have a standby, and have none of their own.
+fn open_slots(service: &Service) -> impl Iterator<Item = u64> {
+    let slots = 1..=if lacks_standby(service) { service.spec.mode.replicas().min(MAX_SLOT) } else { 0 };
+    slots.filter(|slot| service.standbys.iter().all(|standby| standby.slot != *slot))
+}
+
 /// Returns a service with a standby for each slot that has one. The managers store that of shared volumes with only one of their users.
 pub(crate) fn with_shared(service: &Service, all: &[impl Borrow<Service>]) -> Service {
     let mut shown = service.clone();
     let spec = &service.spec;
     let id = service.id.to_string();
-    let slots = 1..=if lacks_standby(service) { spec.mode.replicas().min(MAX_SLOT) } else { 0 };
-    for slot in slots.filter(|slot| service.standbys.iter().all(|standby| standby.slot != *slot)) {
+    for slot in open_slots(service) {
         let names = skep_options::backup::volumes(&spec.task.container).filter_map(|name| slot_name(spec, &id, name, slot, ""));
         let names: Vec<String> = names.collect();
         let has_all = |standby: &&Standby| !names.is_empty() && names.iter().all(|name| standby.volumes.contains(name));
@@ -35,9 +41,23 @@ pub(crate) fn with_shared(service: &Service, all: &[impl Borrow<Service>]) -> Se
     shown
 }
 
-/// Returns the JSON of a service with its shared standbys and three extra fields. `OwnVolumes` lists the volumes for which it does not use
-/// the recorded files, `LeftDirectories` its directories whose live files are on another node, and `AwayVolumes` those on nodes that accept
-/// no tasks. Only `why` requests this, because it reads all nodes.
+/// Returns the files that prevent their nodes from keeping a standby for a slot, because a failover would replace them.
+fn unrelated_files(service: &Service, slot: u64, nodes: &[NodeView]) -> Vec<Value> {
+    let all = || nodes.iter().map(|view| &view.node);
+    let mut rows = Vec::new();
+    for name in recorded_names(service, &service.spec.task.container, slot) {
+        let Some(record) = all().find_map(|node| node.volumes.get(&name)) else { continue };
+        let origin = record.claim.files.origin();
+        let others = all().filter(|node| node.id != record.holder && node.accepts_tasks());
+        let taken = others.filter(|node| node.volume(&name).is_some_and(|volume| volume.is_unrelated(origin)));
+        rows.extend(taken.map(|node| json!({"Slot": slot, "Volume": name, "NodeID": node.id})));
+    }
+    rows
+}
+
+/// Returns the JSON of a service with its shared standbys and extra fields. `OwnVolumes` lists the volumes for which it does not use the
+/// recorded files, `LeftDirectories` its directories whose live files are on another node, `AwayVolumes` those on nodes that accept no
+/// tasks, and `UnrelatedFiles` those that prevent a standby. Only `why` requests this, because it reads all nodes.
 pub(crate) async fn with_volumes(app: &ApiState, service: &Service, show: impl FnOnce(&Service) -> Value) -> Handled<Value> {
     let mounted: BTreeSet<&str> = skep_types::volume::on_node(&service.spec.task.container).collect();
     if mounted.is_empty() {
@@ -58,6 +78,7 @@ pub(crate) async fn with_volumes(app: &ApiState, service: &Service, show: impl F
     let away = closed.flat_map(|node| mounted.iter().filter_map(|name| node.volumes.get(*name)));
     let away = away.filter(|record| !record.apart.contains(&service.id));
     shown["AwayVolumes"] = away.map(|record| json!({"Volume": record.claim.name, "Holder": record.holder})).collect();
+    shown["UnrelatedFiles"] = open_slots(service).flat_map(|slot| unrelated_files(service, slot, &nodes)).collect();
     Ok(shown)
 }
 

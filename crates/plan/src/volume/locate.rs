@@ -58,17 +58,10 @@ pub fn has_files(volume: &NodeVolume) -> bool {
     volume.files.is_some() && !volume.is_empty
 }
 
-/// True if a node has files under the name of a volume that are no earlier copy of it. They must not be replaced without a user's consent.
+/// True if a node has files under the name of a volume that are no earlier copy of it.
 pub(crate) fn has_unrelated_files(store: &Store, node: &Node, name: &str) -> bool {
     let origin = store.volume(name).and_then(|record| record.claim.files.origin());
-    node.volume(name).is_some_and(|volume| {
-        // Files that were received get their stamp with the first task that uses them.
-        let is_copy = volume.files.is_some_and(|files| {
-            origin.is_none_or(|origin| origin == files.stamp.origin)
-                || (files.installed.is_some() && files.stamp.generation == 0)
-        });
-        volume.has_options || (has_files(&volume) && !is_copy)
-    })
+    node.volume(name).is_some_and(|volume| volume.is_unrelated(origin))
 }
 
 /// Finds the files of a volume without a record. `home` is the node of the slot's earlier tasks.
