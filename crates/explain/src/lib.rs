@@ -17,6 +17,7 @@ mod scale;
 mod schedule;
 pub mod stack;
 mod standby;
+mod takeovers;
 pub mod upgrade;
 mod volume_warnings;
 mod volumes;
@@ -35,6 +36,7 @@ pub use problems::{all_clear, problems, troubled};
 pub use scale::scale_changes;
 pub use schedule::{is_idle, is_paused, next_run, requested_run};
 pub use standby::without_standby;
+pub use takeovers::standbys_of;
 pub use volume_warnings::volume_warnings;
 pub use volumes::{
     awaited_volumes, blocked_standby, has_own_volume, idle_volumes, left_volumes, local_volumes, slot_volumes, tied_volumes,

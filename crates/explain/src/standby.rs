@@ -16,15 +16,19 @@ const CHOOSING: Moment = 60_000_000_000;
 /// Max lines about files that prevent a standby. One free node is enough.
 const MAX_UNRELATED: usize = 4;
 
-fn rows<'a>(service: &'a Value, key: &str) -> impl DoubleEndedIterator<Item = &'a Value> {
+pub(crate) fn rows<'a>(service: &'a Value, key: &str) -> impl DoubleEndedIterator<Item = &'a Value> {
     service[key].as_array().into_iter().flatten()
+}
+
+/// True if the labels of a service request standbys.
+pub(crate) fn is_requested(service: &Value) -> bool {
+    service["Spec"]["Labels"][COPIES].as_str().is_some_and(|copies| copies.trim() == "2")
 }
 
 /// Returns the slots that should have a standby.
 fn slots(service: &Value) -> impl Iterator<Item = u64> {
-    let is_requested = service["Spec"]["Labels"][COPIES].as_str().is_some_and(|copies| copies.trim() == "2");
     let replicas = service["Spec"]["Mode"]["Replicated"]["Replicas"].as_u64().unwrap_or(1);
-    1..=if is_requested { replicas.max(is_asleep(service).into()) } else { 0 }
+    1..=if is_requested(service) { replicas.max(is_asleep(service).into()) } else { 0 }
 }
 
 /// True if a standby reports an error.
@@ -49,7 +53,7 @@ pub(crate) fn closed_state(node: &Value) -> Option<&'static str> {
 }
 
 /// Returns what the node of a standby lacks for the task. During a takeover or a move, the task itself may have taken the room.
-fn lack(service: &Value, standby: &Value, host: &Value) -> Option<String> {
+pub(crate) fn lack(service: &Value, standby: &Value, host: &Value) -> Option<String> {
     let is_moving = !matches!(text(service, "/VolumeMove/Step"), "" | "done" | "cancelled");
     if is_moving || matches!(text(standby, "/State"), "taking-over" | "installing") {
         return None;

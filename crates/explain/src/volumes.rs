@@ -98,8 +98,7 @@ pub(crate) fn earlier_backups(remedies: &[Value], service: &Value) -> Option<Str
 /// Returns the way to the copy of a standby that has ended, for example with `stack stop`. Only its node knows about it, and it is usually
 /// newer than the last backup.
 pub(crate) fn kept_copy(remedies: &[Value], service: &Value) -> Option<String> {
-    let copies = service["Spec"]["Labels"][skep_options::standby::COPIES].as_str();
-    let has_ended = copies.is_some_and(|copies| copies.trim() == "2") && service["Standbys"].is_null();
+    let has_ended = crate::standby::is_requested(service) && service["Standbys"].is_null();
     let gives_up_files = |first: &&Value| has_ended && matches!(text(first, "/Kind"), "restore" | "use");
     let volume = text(remedies.first().filter(gives_up_files)?, "/Volume");
     Some(format!(
@@ -229,8 +228,7 @@ pub fn awaited_volumes(node: &str, tasks: &[Value], forecast: &Forecast, names: 
 pub fn tied_volumes(node: &str, tasks: &[Value], forecast: &Forecast, names: &Names) -> BTreeMap<String, BTreeSet<String>> {
     // Only a row with a move names its node.
     let waits = |task: &Value| forecast.waits.iter().any(|row| task["ServiceID"] == row.service_id() && row.move_to.is_none());
-    let copied: BTreeSet<&String> =
-        forecast.standbys.iter().filter(|row| row.reason.is_none()).flat_map(|row| &row.volumes).collect();
+    let copied: BTreeSet<&String> = forecast.takeovers().flat_map(|row| &row.volumes).collect();
     let mut tied = volumes_of(node, tasks, names, waits);
     tied.retain(|_, volumes| volumes.iter().any(|name| !copied.contains(name)));
     tied

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use serde_json::Value;
 use skep_cli::client::Client;
+use skep_cli::commands::node::volumes::drain_effects;
 use skep_cli::output::warn;
 use skep_explain::{blocked_standby, listed};
-use skep_own_api::forecast::{Forecast, ForecastBody};
+use skep_own_api::forecast::Forecast;
 use skep_own_api::volumes::SwarmVolume;
 
 use crate::host::{text, wait_until};
@@ -25,7 +26,7 @@ pub(crate) struct Handover<'a> {
 impl<'a> Handover<'a> {
     /// Call it before the drain. `leaving` are all nodes that are removed. Fails if a standby cannot take over.
     pub(crate) async fn expected(client: &'a Client, node: &'a str, leaving: &[Value]) -> Result<Self, String> {
-        let forecast = client.post_as::<Forecast>("/skep/v1/forecast", &ForecastBody::drain(node, false)).await;
+        let forecast = drain_effects(client, node, false).await;
         let volumes = with_standby(forecast.map_err(|e| format!("find the standbys: {e}"))?, leaving)?;
         Ok(Self { client, node, volumes })
     }
@@ -58,7 +59,7 @@ impl<'a> Handover<'a> {
 /// Returns the volumes that standbys take over, by the forecast of the drain.
 fn with_standby(forecast: Forecast, leaving: &[Value]) -> Result<BTreeSet<String>, String> {
     let mut all = BTreeSet::new();
-    for mut standby in forecast.standbys {
+    for mut standby in forecast.standbys.into_iter().flatten() {
         if let Some(node) = leaving.iter().find(|node| node["ID"].as_str() == standby.to.as_deref()) {
             standby.reason = Some(format!("{} is removed as well", text(&node["Description"]["Hostname"])));
         }

@@ -68,8 +68,9 @@ pub struct Forecast {
     pub idle: Vec<TaskEffect>,
     /// For a drain: the standbys of the node's volumes, on the node `To`. One with `FailsOver` takes over at once, one with a `Reason` does
     /// not, and the others must catch up first. Until then, their tasks wait. `To` is missing for a volume that lacks its standby.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub standbys: Vec<TaskEffect>,
+    /// Version 0.2.0 does not send this field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub standbys: Option<Vec<TaskEffect>>,
 }
 
 /// A task that starts or waits.
@@ -132,6 +133,13 @@ impl ForecastBody {
     #[must_use]
     pub fn services(changes: Vec<ChangeBody>) -> Self {
         Self { changes: Some(changes), ..Self::default() }
+    }
+}
+
+impl Forecast {
+    /// Returns the standbys that take over from a drained node, possibly after they have caught up.
+    pub fn takeovers(&self) -> impl Iterator<Item = &TaskEffect> {
+        self.standbys.iter().flatten().filter(|row| row.reason.is_none())
     }
 }
 

@@ -28,9 +28,13 @@ pub(crate) async fn forecast(State(app): State<ApiState>, body: JsonBody) -> Han
         request,
         ForecastRequest::SetAvailability { .. } | ForecastRequest::RemoveNode { .. } | ForecastRequest::LoseNode { .. }
     );
+    let is_drain = matches!(request, ForecastRequest::SetAvailability { availability: Availability::Drain, .. });
     let created = created(&request);
     let mut effects = app.cluster.forecast(vec![request]).await?;
     let mut out = shown(&effects.pop().unwrap_or_default());
+    if is_drain {
+        out.standbys.get_or_insert_default();
+    }
     if leaves_node {
         let services = services::fetch(&app, ControlRequest::ListServices).await?;
         let services: Vec<Value> = services.iter().map(|service| services::shown(service, &[], false)).collect();
@@ -157,7 +161,7 @@ pub(crate) fn shown(effects: &[TaskForecast]) -> Forecast {
                 fails_over: effect.fails_over,
                 ..row
             }),
-            ForecastOutcome::Standby { node, volumes, obstacle } => out.standbys.push(TaskEffect {
+            ForecastOutcome::Standby { node, volumes, obstacle } => out.standbys.get_or_insert_default().push(TaskEffect {
                 from,
                 to: node.map(|node| node.to_string()),
                 volumes: volumes.clone(),

@@ -33,11 +33,6 @@ fn drained(tasks: &[Value]) -> String {
     }
 }
 
-/// Counts the standbys that still need the files of a drained node.
-fn takeovers(forecast: &Forecast) -> usize {
-    forecast.standbys.iter().filter(|row| row.reason.is_none()).count()
-}
-
 /// Waits until a node can be switched off. Ctrl-C stops the wait, but the node is still drained.
 ///
 /// # Errors
@@ -52,7 +47,7 @@ pub async fn wait(app: &App, node: &Value) -> Result<u8, Failure> {
             (format!("draining: {active_tasks} tasks left"), POLL)
         } else {
             let forecast = forecast(app.unversioned(), node, false).await?.unwrap_or_default();
-            match takeovers(&forecast) {
+            match forecast.takeovers().count() {
                 0 => {
                     // Only the containers of the swarm socket are hidden without this parameter.
                     screen.rows(&[drained(&client.get_as::<Vec<Value>>(&format!("{path}&all=1")).await?)])?;
@@ -76,7 +71,7 @@ pub async fn wait(app: &App, node: &Value) -> Result<u8, Failure> {
 /// Names the standbys that have not taken over, unless the user has announced the return of the node.
 fn warn_about_standbys(node: &Value, forecast: &Forecast) {
     if node["Spec"]["Labels"][DRAIN] != "return" {
-        for text in forecast.standbys.iter().filter(|row| row.to.is_some()).filter_map(blocked_standby) {
+        for text in forecast.standbys.iter().flatten().filter(|row| row.to.is_some()).filter_map(blocked_standby) {
             warn(&format!(
                 "WARNING: {text}. Its services wait until you remove that cause, or run skep volume move VOLUME NODE"
             ));
@@ -88,11 +83,11 @@ fn warn_about_standbys(node: &Value, forecast: &Forecast) {
 mod tests {
     use serde_json::json;
 
-    use super::{active_tasks, takeovers};
+    use super::{Forecast, active_tasks};
 
     #[test]
     fn node_is_needed_until_its_standbys_have_taken_over() {
-        let count = |standby| takeovers(&serde_json::from_value(json!({"Standbys": [standby]})).unwrap());
+        let count = |standby| serde_json::from_value::<Forecast>(json!({"Standbys": [standby]})).unwrap().takeovers().count();
         assert_eq!([json!({"FailsOver": true}), json!({}), json!({"Reason": "n3: down"})].map(count), [1, 1, 0]);
     }
 

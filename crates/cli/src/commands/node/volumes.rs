@@ -10,7 +10,7 @@ use skep_own_api::volumes::SwarmVolume;
 
 use super::offer;
 use crate::app::{App, Failure};
-use crate::client::{Client, query};
+use crate::client::{Client, ClientError, query};
 use crate::grammar::Matches;
 use crate::options::filter;
 use crate::output::warn;
@@ -86,10 +86,21 @@ fn first_volume(left: &Left) -> Option<&String> {
     left.values().flat_map(BTreeMap::values).flatten().next()
 }
 
-/// Returns the effects of a drain. Docker has no forecasts.
+/// Returns the effects of a drain of the node with this ID, with its standbys.
+pub async fn drain_effects(client: &Client, node: &str, will_return: bool) -> Result<Forecast, ClientError> {
+    let mut forecast: Forecast = client.post_as("/skep/v1/forecast", &ForecastBody::drain(node, will_return)).await?;
+    if forecast.standbys.is_none() && !will_return {
+        let services: Vec<Value> = client.get_as("/services").await?;
+        let nodes: Vec<Value> = client.get_as("/nodes?status=1").await?;
+        let records: Vec<SwarmVolume> = client.get_as("/skep/v1/swarm-volumes").await?;
+        forecast.standbys = Some(skep_explain::standbys_of(node, &services, &nodes, &records));
+    }
+    Ok(forecast)
+}
+
+/// The same for commands that also work with Docker, which has no forecasts.
 pub async fn forecast(client: &Client, node: &Value, will_return: bool) -> Result<Option<Forecast>, Failure> {
-    let change = ForecastBody::drain(node["ID"].as_str().unwrap_or_default(), will_return);
-    optional(client.post_as("/skep/v1/forecast", &change).await).map_err(|e| {
+    optional(drain_effects(client, node["ID"].as_str().unwrap_or_default(), will_return).await).map_err(|e| {
         let host = node["Description"]["Hostname"].as_str().unwrap_or_default();
         Failure::new(format!("find the services with volumes on {host}: {e}: repeat the command"))
     })
@@ -112,7 +123,7 @@ async fn affected(app: &App, nodes: &[&Value], will_return: bool) -> Result<Affe
         add(&mut found.left, &host, left_volumes(id, &tasks, forecast.as_ref(), &names));
         // A user who announces the return of a node wants its services to wait.
         let Some(forecast) = forecast.filter(|_| !will_return) else { continue };
-        found.copied.extend(forecast.standbys.iter().filter(|row| row.reason.is_none()).flat_map(|row| row.volumes.clone()));
+        found.copied.extend(forecast.takeovers().flat_map(|row| row.volumes.clone()));
         add(&mut found.tied, &host, tied_volumes(id, &tasks, &forecast, &names));
         add(&mut found.waiting, &host, awaited_volumes(id, &tasks, &forecast, &names));
         for (list, waits) in [(&mut found.left, false), (&mut found.waiting, true)] {

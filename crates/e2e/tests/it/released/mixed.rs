@@ -267,3 +267,31 @@ fn standbys_on_the_previous_release_get_a_heartbeat_each() {
         bed.await_text("manager", "skep why db", &format!("db.{slot}: its standby on worker1 is up to date"));
     }
 }
+
+#[test]
+fn commands_see_the_standbys_of_a_manager_on_the_previous_release() {
+    if let Some(why) = missing() {
+        return skip(why);
+    }
+    let Some(image) = busybox() else { return skip("needs the static busybox") };
+    let Some(old) = released::previous() else { return skip("needs the previous release in SKEP_PREVIOUS") };
+    let bed = Testbed::bare_of(old, 3, |_| Vec::new());
+    bed.form_with_defaults(1);
+    bed.load(archive(&image, "busybox:latest"));
+    let socket = format!("unix://{}", bed.host("manager").socket(&bed.playground.place).display());
+    let skep = |line: &str| {
+        Run::of(Command::new(binary()).env("DOCKER_HOST", &socket).env("DOCKER_CONFIG", bed.scratch()).args(line.split(' ')))
+    };
+    skep("node update --availability pause worker2").ok();
+    let options = "-l skep.volume.copies=2 --mount src=pg,dst=/d --constraint node.role==worker --stop-grace-period 1s";
+    skep(&format!("service create --quiet --name db {options} busybox sleep 9999")).ok();
+    skep("host rm --force worker1").fails("pg should have a standby, but has none");
+    skep("node update --availability active worker2").ok();
+    bed.await_text("manager", "skep why db", "its standby on worker2 is up to date");
+    skep("node update --availability pause worker2").ok();
+    skep("host rm --force worker1").fails("the standby of pg cannot take over (worker2: paused)");
+    skep("node update --availability active worker2").ok();
+    skep("node update --availability drain --wait worker1").ok();
+    let records = bed.api("manager", "GET", "/skep/v1/swarm-volumes", None).expect("the volumes");
+    assert_eq!(records[0]["NodeID"], bed.node_id("worker2"));
+}
