@@ -69,7 +69,7 @@ fn blocked(service: &Value, standby: &Value, host: &Value, names: &Names) -> Opt
             format!("    It cannot take over while {node} is {state}: skep node update --availability active {node}")
         }
         None => format!(
-            "    It cannot take over ({node}: {}). Remove that cause, or exclude {node} with a constraint to get another standby",
+            "    The task could not run there ({node}: {}). Remove that cause, or exclude {node} with a constraint to get another standby",
             lack(service, standby, host)?
         ),
     })
@@ -264,6 +264,6 @@ mod tests {
         nodes[0]["Reserved"]["MemoryBytes"] = json!(3 << 20);
         assert_eq!(without_standby(&all, &nodes).as_deref(), Some(expected));
         let cause = &lines(&all[0], &[], &nodes, &Names::new([], &nodes), 0)[1];
-        assert!(cause.starts_with("    It cannot take over (n2: needs 2"), "{cause}");
+        assert!(cause.starts_with("    The task could not run there (n2: needs 2"), "{cause}");
     }
 }

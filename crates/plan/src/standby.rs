@@ -23,7 +23,7 @@ use skep_types::{MoveId, NodeId, Time, backup};
 use crate::constraint::admits;
 use crate::moving::{desired_task, image_order, in_progress, installed, name, slot_volumes};
 use crate::needs_no_update;
-use crate::placement::{can_run, lasting_refusal};
+use crate::placement::{can_run, lack_of_room, lasting_refusal};
 use crate::volume::{self, Ties, User, is_returning};
 pub use ends::add_ends;
 pub use step::{PrimaryState, StandbyFacts, StandbyVerdict, judge_standby};
@@ -263,6 +263,7 @@ fn choose(store: &Store, service: &Service, slot: u64, primary: NodeId) -> Optio
             !is_home,
             ends_quorum(store, node),
             !ties.fit(node),
+            lack_of_room(store, &ties.users, node).is_some(),
             directory::is_slow(node, &names),
             keeps_backups(&ties, node),
             load,
@@ -507,7 +508,11 @@ pub(crate) fn problem(store: &Store, service: &Service) -> Option<(Option<Time>,
                     |host: &&Arc<Node>| host.state != NodeState::Down && host.spec.availability == Availability::Active;
                 let host = store.node(standby.node).filter(is_open)?;
                 let lacks = lasting_refusal(store, service, host).join(", ");
-                (!lacks.is_empty()).then(|| format!("the standby on {node} cannot run the task: {lacks}"))
+                if !lacks.is_empty() {
+                    return Some(format!("the standby on {node} cannot run the task: {lacks}"));
+                }
+                let users = volume::tied(store, standby.volumes.iter().cloned()).users;
+                lack_of_room(store, &users, host).map(|lack| format!("after a failover, {lack}"))
             }
             None => None,
         }

@@ -169,8 +169,8 @@ async fn begin(shared: &Shared, volume: &str, (from, to): (&str, &str), changes:
     while is_ending(&shared.store(), found.service.id, volume) && Instant::now() < until {
         tokio::time::sleep(POLL).await;
     }
-    let store = shared.store();
-    if let Some(lack) = skep_plan::lack_of_room(&store, &moved_users(&store, &found.service, found.slot), &target) {
+    // Not in `find`, which must succeed to store the reason for the refusal of an automatic move.
+    if let Some(lack) = skep_plan::lack_of_room(&shared.store(), &found.users, &target) {
         return Err(refused(format!("{lack}: make room there, or choose another node")));
     }
     let id = MoveId(shared.clock.new_id());
@@ -230,6 +230,7 @@ struct Found {
     slot: u64,
     from: NodeId,
     volumes: Vec<String>,
+    users: Vec<User>,
     /// The containers of the tasks that use them, which the move stops.
     containers: BTreeSet<String>,
 }
@@ -277,7 +278,7 @@ fn find(store: &Store, volume: &str, from: Option<NodeId>, target: &Node, repin:
     }
     let tasks = users.iter().flat_map(|user| store.tasks_of_slot(user.service.id, SlotKey::number(user.slot)));
     let containers = tasks.map(|task| task.container_name()).collect();
-    Ok(Found { service: first.service, slot: first.slot, from, volumes: volumes.into_iter().collect(), containers })
+    Ok(Found { service: first.service, slot: first.slot, from, volumes: volumes.into_iter().collect(), users, containers })
 }
 
 /// Finds the running task that has its own files under the name of a volume, and its node.

@@ -116,7 +116,9 @@ impl Waiting<'_> {
         let volumes = self.ties.held_by(self.store, holder.id);
         let is_taken = |node: &Node| volumes.iter().any(|name| has_unrelated_files(self.store, node, name));
         let mut nodes = self.nodes();
-        nodes.sort_by_key(|node| (is_taken(node), may_have_files(node, &volumes)));
+        // Such a node remains the last choice, because the refusal of the move names the cause.
+        let is_full = |node: &Node| super::lack_of_room(self.store, &self.ties.users, node).is_some();
+        nodes.sort_by_cached_key(|node| (is_full(node), is_taken(node), may_have_files(node, &volumes)));
         let target = nodes.into_iter().find_map(|node| Some((node, self.move_to(&self.volume, holder, node)?)));
         let mut found = Vec::new();
         match target {

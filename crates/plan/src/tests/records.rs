@@ -3,6 +3,7 @@
 mod frozen;
 mod groups;
 mod returned;
+mod room;
 mod split;
 mod together;
 
