@@ -13,6 +13,7 @@ use crate::app::{App, Failure};
 use crate::client::{Client, ClientError, query};
 use crate::grammar::Matches;
 use crate::options::filter;
+use crate::output::time::now;
 use crate::output::warn;
 use crate::response::optional;
 use crate::terminal::confirm;
@@ -93,7 +94,7 @@ pub async fn drain_effects(client: &Client, node: &str, will_return: bool) -> Re
         let services: Vec<Value> = client.get_as("/services").await?;
         let nodes: Vec<Value> = client.get_as("/nodes?status=1").await?;
         let records: Vec<SwarmVolume> = client.get_as("/skep/v1/swarm-volumes").await?;
-        forecast.standbys = Some(skep_explain::standbys_of(node, &services, &nodes, &records));
+        forecast.standbys = Some(skep_explain::standbys_of(node, &services, &nodes, &records, now()));
     }
     Ok(forecast)
 }
