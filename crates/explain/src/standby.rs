@@ -1,6 +1,6 @@
 //! The standbys of a service: whether they could take over, and what their last failover has cost.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde_json::Value;
 use skep_options::standby::COPIES;
@@ -69,7 +69,8 @@ fn blocked(service: &Value, standby: &Value, host: &Value, names: &Names) -> Opt
             format!("    It cannot take over while {node} is {state}: skep node update --availability active {node}")
         }
         None => format!(
-            "    The task could not run there ({node}: {}). Remove that cause, or exclude {node} with a constraint to get another standby",
+            "    The task could not run there ({node}: {}). Remove that cause. The standby moves only if a constraint excludes \
+             {node}, and another node suits the task",
             lack(service, standby, host)?
         ),
     })
@@ -86,13 +87,16 @@ pub fn without_standby(services: &[Value], nodes: &[Value]) -> Option<String> {
             .is_none_or(|host| closed_state(host).is_none() && lack(service, standby, host).is_none())
     };
     // The standby of a shared volume is listed with only one of its users.
-    let standbys = services.iter().flat_map(|service| rows(service, "Standbys").filter(|row| is_usable(service, row)));
-    let copied: BTreeSet<&str> = standbys.flat_map(|row| rows(row, "Volumes")).filter_map(Value::as_str).collect();
+    let standbys = services.iter().flat_map(|service| rows(service, "Standbys"));
+    let by_volume: BTreeMap<&str, &Value> =
+        standbys.flat_map(|row| rows(row, "Volumes").filter_map(move |name| Some((name.as_str()?, row)))).collect();
     let lacks = |service: &&Value| {
         let running = service["ServiceStatus"]["RunningTasks"].as_u64().unwrap_or(0);
         let own = rows(service, "Standbys").filter(|row| is_usable(service, row)).count() as u64;
         slots(service).any(|slot| own < slot && slot <= running)
-            && local_volumes(&service["Spec"]["TaskTemplate"]).iter().any(|name| !copied.contains(name))
+            && local_volumes(&service["Spec"]["TaskTemplate"])
+                .iter()
+                .any(|name| by_volume.get(name).is_none_or(|row| !is_usable(service, row)))
     };
     let names: Vec<String> = services.iter().filter(lacks).map(|service| text(service, "/Spec/Name").to_owned()).collect();
     let first = names.first()?;
@@ -257,7 +261,9 @@ mod tests {
         let cause = &lines(&all[0], &[], &drained, &Names::new([], &drained), 0)[1];
         assert_eq!(cause, "    It cannot take over while n2 is drained: skep node update --availability active n2");
 
-        all[0]["Spec"]["TaskTemplate"]["Resources"] = json!({"Reservations": {"MemoryBytes": 2 << 20}});
+        for service in &mut all {
+            service["Spec"]["TaskTemplate"]["Resources"] = json!({"Reservations": {"MemoryBytes": 2 << 20}});
+        }
         let description = json!({"Hostname": "n2", "Resources": {"MemoryBytes": 4 << 20}});
         let mut nodes = [json!({"ID": "n2", "Description": description, "Reserved": {"MemoryBytes": 2 << 20}})];
         assert_eq!(without_standby(&all, &nodes), None);
@@ -265,5 +271,7 @@ mod tests {
         assert_eq!(without_standby(&all, &nodes).as_deref(), Some(expected));
         let cause = &lines(&all[0], &[], &nodes, &Names::new([], &nodes), 0)[1];
         assert!(cause.starts_with("    The task could not run there (n2: needs 2"), "{cause}");
+        all[0]["Spec"]["TaskTemplate"]["Resources"] = Value::Null;
+        assert!(without_standby(&all, &nodes).unwrap().ends_with(": dump. For the cause: skep why dump"));
     }
 }

@@ -29,6 +29,7 @@ use skep_types::{NodeId, ServiceId, TaskId};
 use crate::Dirty;
 use crate::draft::Draft;
 pub use arrivals::lack_of_room;
+pub(crate) use arrivals::unfit_user;
 pub(crate) use beside::must_make_room;
 use filter::Group;
 pub use missing::by_reason;

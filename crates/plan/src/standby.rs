@@ -23,7 +23,7 @@ use skep_types::{MoveId, NodeId, Time, backup};
 use crate::constraint::admits;
 use crate::moving::{desired_task, image_order, in_progress, installed, name, slot_volumes};
 use crate::needs_no_update;
-use crate::placement::{can_run, lack_of_room, lasting_refusal};
+use crate::placement::{can_run, lack_of_room, lasting_refusal, unfit_user};
 use crate::volume::{self, Ties, User, is_returning};
 pub use ends::add_ends;
 pub use step::{PrimaryState, StandbyFacts, StandbyVerdict, judge_standby};
@@ -101,6 +101,14 @@ fn has_lost_files(store: &Store, standby: &Standby) -> bool {
     records(store, standby).any(|record| volume::is_missing(store, record) && !directory::is_in_use(store, record))
 }
 
+/// Names a service that relies on a standby, but could not run on its node. Any of the services of shared volumes may store the standby, so
+/// a drain must not take the files along for that one alone. After a loss, some running services are better than none.
+pub(crate) fn left_behind(store: &Store, standby: &Standby) -> Option<String> {
+    let mut users = volume::tied(store, standby.volumes.iter().cloned()).users;
+    users.retain(|user| is_requested(&user.service.spec.labels));
+    unfit_user(store, &users, store.node(standby.node)?)
+}
+
 /// True if the tasks must leave a primary that is ready. An outdated one would get no order to stop them.
 fn is_leaving(store: &Store, standby: &Standby, primary: &Node) -> bool {
     let Some(node) = store.node(standby.node) else { return false };
@@ -111,7 +119,9 @@ fn is_leaving(store: &Store, standby: &Standby, primary: &Node) -> bool {
         primary.underlay.is_cut_off && !node.underlay.is_cut_off && user.tasks(store).any(|task| !task.networks.is_empty())
     };
     let must_leave = |user: &User| is_excluded(user) || is_stranded(user);
-    !primary.description.is_outdated() && (is_drained || (ties.fit(node) && ties.users.iter().any(must_leave)))
+    let has_begun = matches!(standby.step, StandbyStep::TakingOver | StandbyStep::Installing);
+    let follows_drain = is_drained && (has_begun || left_behind(store, standby).is_none());
+    !primary.description.is_outdated() && (follows_drain || (ties.fit(node) && ties.users.iter().any(must_leave)))
 }
 
 /// Returns the reports that stand for those of a node that is ready, but has not answered its orders for some time.
@@ -299,7 +309,8 @@ fn is_obsolete(store: &Store, service: &Service, standby: &Standby, now: Time) -
     if primary_state(store, standby, now) != PrimaryState::Ready || task.status.state != TaskState::Running {
         return false;
     }
-    if standby.volumes != volumes(store, service, standby.slot, standby.primary).0 {
+    let (names, ties) = volumes(store, service, standby.slot, standby.primary);
+    if standby.volumes != names {
         return true;
     }
     let is_unsuitable = (node.state != NodeState::Ready && now.since(node.state_since) > REPLACE_AFTER)
@@ -310,7 +321,11 @@ fn is_obsolete(store: &Store, service: &Service, standby: &Standby, now: Time) -
     let keeps_quorum = |other: NodeId| store.node(other).is_some_and(|other| !ends_quorum(store, other));
     let home = directory::home(store, &standby.volumes, standby.primary);
     let has_returned = home.is_some_and(|home| now.since(home.state_since) >= directory::SETTLING && other() == Some(home.id));
-    (is_unsuitable && other().is_some()) || (ends_quorum(store, node) && other().is_some_and(keeps_quorum)) || has_returned
+    let suits_all = |other: NodeId| store.node(other).is_some_and(|other| ties.fit(other));
+    (is_unsuitable && other().is_some())
+        || (!ties.fit(node) && other().is_some_and(suits_all))
+        || (ends_quorum(store, node) && other().is_some_and(keeps_quorum))
+        || has_returned
 }
 
 /// Returns the standby that another service or slot keeps for the volumes of a slot. Two of them would grant leases for the same files.

@@ -72,5 +72,5 @@ fn obstacle(store: &Store, service: &Service, standby: &Standby, drained: &Node)
     if drained.description.is_outdated() {
         return Some(format!("{name} must be upgraded first"));
     }
-    standby::obstacle(store, service, standby)
+    standby::obstacle(store, service, standby).or_else(|| standby::left_behind(store, standby))
 }

@@ -47,6 +47,19 @@ pub fn lack_of_room(store: &Store, users: &[User], node: &Node) -> Option<String
     None
 }
 
+/// The same with the present constraints.
+pub(crate) fn unfit_user(store: &Store, users: &[User], node: &Node) -> Option<String> {
+    let excluded = |user: &User| {
+        let constraint = user.excludes(node)?;
+        Some(format!("{} cannot run on {} (does not meet {constraint})", user.service.spec.name, node.name()))
+    };
+    users
+        .iter()
+        .filter(|user| user.tasks(store).next().is_some())
+        .find_map(excluded)
+        .or_else(|| lack_of_room(store, users, node))
+}
+
 impl Expected<'_> {
     fn publisher(&self, protocol: Protocol, port: u16) -> Option<&User> {
         self.earlier.iter().find(|task| task.needs.host_ports.contains(&(protocol, port))).map(|task| task.user)
