@@ -124,7 +124,8 @@ impl Job {
                 "the options of {volume} on {host} place its files elsewhere: restore them with --to"
             )));
         }
-        match restore::unsuitable(store, &self.ties, (from, to), request.repin) {
+        let unsuitable = restore::unsuitable(store, &self.ties, (from, to), request.repin);
+        match unsuitable.or_else(|| restore::needless_stop(store, &self.ties, (from, to))) {
             Some(reason) => Err(refused(format!("{volume} cannot be restored on {}: {reason}", store.node_name(to)))),
             None => Ok(from),
         }

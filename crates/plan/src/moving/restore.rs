@@ -20,6 +20,7 @@ use skep_types::{MoveId, NodeId, Time};
 
 use super::{MAX_CONFIRMATION, Reports, Verdict, failure, is_complete, name, recorded, uses};
 use crate::constraint::{fits_all, repinned};
+use crate::placement::{lack_of_room, unfit_user};
 use crate::volume::{Ties, User, is_held};
 
 /// Max time for putting the files in place, while the services do not run. It takes longer only if the daemon has restarted and must
@@ -128,20 +129,33 @@ fn obstacle(store: &Store, service: &Service, state: &VolumeMove) -> Option<Stri
     unsuitable(store, &ties, (state.from, state.to), state.repin)
 }
 
+/// Returns the reason why running services must not be stopped for a restore on another node. Without a running one, nothing gets worse.
+#[must_use]
+pub fn needless_stop(store: &Store, ties: &Ties, (from, to): (NodeId, NodeId)) -> Option<String> {
+    let runs = ties.users.iter().flat_map(|user| user.tasks(store)).any(|task| task.status.state == TaskState::Running);
+    if from == to || !runs || is_lost(store, from) {
+        return None;
+    }
+    let lack = lack_of_room(store, &ties.users, store.node(to)?)?;
+    Some(format!("{lack}: make room there, or choose another node"))
+}
+
 /// True if no task uses the files of the holder any more. The next tasks may be prepared on the same node, but they are held.
 fn has_stopped(store: &Store, service: &Service, state: &VolumeMove) -> bool {
     let may_run = |task: &Task| task.desired > TaskState::Ready && !task.status.state.is_terminal();
     !store.tasks_of_node(state.from).any(|task| uses(task, service, state) && may_run(task))
 }
 
-/// True if the services have started with the restored files, or cannot because another volume of theirs is elsewhere, or a user has
-/// drained the node.
+/// True if the services have started with the restored files, or cannot because another volume of theirs is elsewhere, or because the
+/// node is drained or does not suit them.
 fn has_started(store: &Store, service: &Service, state: &VolumeMove) -> bool {
     let ties = recorded(store, service, state);
     let is_elsewhere = |name: &String| store.volume(name).is_some_and(|record| record.holder != state.to);
     let services = ties.users.iter().filter(|user| !user.service.spec.mode.is_job());
     ties.volumes.iter().any(is_elsewhere)
-        || store.node(state.to).is_some_and(|node| node.spec.availability == Availability::Drain)
+        || store
+            .node(state.to)
+            .is_some_and(|node| node.spec.availability == Availability::Drain || unfit_user(store, &ties.users, node).is_some())
         || services.flat_map(|user| user.tasks(store)).all(|task| task.running_since.is_some())
 }
 
@@ -173,7 +187,10 @@ pub(super) fn judge(store: &Store, service: &Service, state: &VolumeMove, report
         _ if is_complete(download) && !is_confirmed_download(state, download) => {
             Verdict::Cancel("the chosen backup was deleted meanwhile".to_owned())
         }
-        MoveStep::Copying if is_complete(download) => Verdict::Enter(MoveStep::Stopping),
+        MoveStep::Copying if is_complete(download) => {
+            needless_stop(store, &recorded(store, service, state), (state.from, state.to))
+                .map_or(Verdict::Enter(MoveStep::Stopping), Verdict::Cancel)
+        }
         // A lost holder cannot report that. Whatever its tasks still write, the user has given up these files.
         MoveStep::Stopping if is_lost(store, state.from) || has_stopped(store, service, state) => {
             Verdict::Enter(MoveStep::LastPass)

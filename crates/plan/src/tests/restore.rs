@@ -111,6 +111,23 @@ fn restore_on_a_drained_holder_waits_for_no_task() {
 }
 
 #[test]
+fn restore_on_a_node_without_room_stops_no_task_and_waits_for_none() {
+    let mut r = Restoring::new();
+    r.w.update(|spec| spec.task.resources.reserve_memory = 2 << 20);
+    r.w.pass(60);
+    let to = r.holder % 3 + 1;
+    r.w.node(to, |node| node.description.memory = 1 << 20);
+    r.begin(to);
+    assert!(matches!(r.decide(&complete(5)), Verdict::Cancel(text) if text.starts_with("db cannot run on")));
+    assert_eq!(r.running(), [(r.holder, false); 2]);
+    r.w.node(r.holder, |node| node.state = NodeState::Down);
+    r.w.pass(600);
+    r.begin(to);
+    r.reach(MoveStep::Done);
+    assert_eq!(r.running(), [(to, true)]);
+}
+
+#[test]
 fn restore_needs_no_holder() {
     let mut r = Restoring::new();
     r.w.node(r.holder, |node| node.state = NodeState::Down);
