@@ -291,7 +291,9 @@ async fn inspect_volumes(app: &App, matches: &Matches) -> Result<u8, Failure> {
 
 async fn rm(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let force = if matches.on("force") { "1" } else { "" };
-    let path = |name: &str| query(&format!("/volumes/{name}"), &[("force", force)]);
+    // The containers of ended tasks stay for their logs, and no command of this host could remove them.
+    let tasks = if matches.given("node") { "1" } else { "" };
+    let path = |name: &str| query(&format!("/volumes/{name}"), &[("force", force), ("tasks", tasks)]);
     if !reaches_nodes(app, matches) && !matches.given("kept") {
         return each(app, matches.args(), "DELETE", None, path).await;
     }

@@ -152,6 +152,20 @@ fn move_to_a_node_without_room_never_stops_the_service() {
 }
 
 #[test]
+fn advice_of_why_removes_the_files_that_prevent_a_standby() {
+    needs!();
+    let Some((bed, [home, other])) = hosts(&[]) else { return skip("needs the static busybox") };
+    let _ = skep(&bed, &format!("volume use --empty pg {other}")).ok();
+    bed.await_text("manager", "skep why db", &format!("runs on {other}"));
+    let _ = skep(&bed, "service update --quiet --label-add skep.volume.copies=2 db").ok();
+    let advice = format!("volume rm --node {home} pg");
+    bed.await_text("manager", "skep why db", &advice);
+    let _ = skep(&bed, &advice).ok();
+    bed.await_text("manager", "skep why db", &format!("its standby on {home} is up to date"));
+    skep(&bed, &format!("volume rm --node {other} pg")).fails("in use");
+}
+
+#[test]
 fn move_survives_the_end_of_each_daemon() {
     needs!();
     // Each step then lasts long enough to be seen.
