@@ -35,7 +35,7 @@ pub use names::{Names, name};
 pub use problems::{all_clear, problems, troubled};
 pub use scale::scale_changes;
 pub use schedule::{is_idle, is_paused, next_run, requested_run};
-pub use standby::without_standby;
+pub use standby::{volumes_with_standby, without_standby};
 pub use takeovers::standbys_of;
 pub use volume_warnings::volume_warnings;
 pub use volumes::{

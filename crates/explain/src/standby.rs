@@ -1,6 +1,6 @@
 //! The standbys of a service: whether they could take over, and what their last failover has cost.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use skep_options::standby::COPIES;
@@ -76,22 +76,37 @@ fn blocked(service: &Value, standby: &Value, host: &Value, names: &Names) -> Opt
     })
 }
 
-/// Names the running services that request a standby and lack one that could take over. `services` are all of the swarm, with their
-/// `ServiceStatus`.
-#[must_use]
-pub fn without_standby(services: &[Value], nodes: &[Value]) -> Option<String> {
+/// Returns the test whether the node of a standby could run the task of a service.
+fn usable_on(nodes: &[Value]) -> impl Fn(&Value, &Value) -> bool {
     let by_id: BTreeMap<&str, &Value> = nodes.iter().map(|node| (text(node, "/ID"), node)).collect();
-    let is_usable = |service: &Value, standby: &Value| {
+    move |service, standby| {
         by_id
             .get(text(standby, "/Node"))
             .is_none_or(|host| closed_state(host).is_none() && lack(service, standby, host).is_none())
-    };
+    }
+}
+
+/// Returns the volumes with a standby on a node that could run their task.
+#[must_use]
+pub fn volumes_with_standby<'a>(services: &'a [Value], nodes: &[Value]) -> BTreeSet<&'a str> {
+    let is_usable = usable_on(nodes);
+    let usable = services.iter().flat_map(|service| rows(service, "Standbys").filter(|row| is_usable(service, row)));
+    usable.flat_map(|row| rows(row, "Volumes")).filter_map(Value::as_str).collect()
+}
+
+/// Names the running and sleeping services that request a standby and lack one that could take over. `services` are all of the swarm, with their
+/// `ServiceStatus`.
+#[must_use]
+pub fn without_standby(services: &[Value], nodes: &[Value]) -> Option<String> {
+    let is_usable = usable_on(nodes);
     // The standby of a shared volume is listed with only one of its users.
     let standbys = services.iter().flat_map(|service| rows(service, "Standbys"));
     let by_volume: BTreeMap<&str, &Value> =
         standbys.flat_map(|row| rows(row, "Volumes").filter_map(move |name| Some((name.as_str()?, row)))).collect();
     let lacks = |service: &&Value| {
-        let running = service["ServiceStatus"]["RunningTasks"].as_u64().unwrap_or(0);
+        // A sleeping service keeps its standby, but gets no new one.
+        let has_kept = is_asleep(service) && rows(service, "Standbys").next().is_some();
+        let running = service["ServiceStatus"]["RunningTasks"].as_u64().unwrap_or(0).max(has_kept.into());
         let own = rows(service, "Standbys").filter(|row| is_usable(service, row)).count() as u64;
         slots(service).any(|slot| own < slot && slot <= running)
             && local_volumes(&service["Spec"]["TaskTemplate"])
@@ -174,7 +189,7 @@ pub(crate) fn lines(service: &Value, running: &[&Value], nodes: &[Value], names:
                 lines.extend(quorum(&task, standby, nodes, names));
             }
             None if is_asleep(service) => lines.push(format!("  {task} has no standby. It can get one when it runs again")),
-            None if last.is_some_and(|row| is_within(row, CHOOSING)) => {
+            None if last.is_some_and(|row| is_within(row, CHOOSING)) && rows(service, "UnrelatedFiles").next().is_none() => {
                 lines.push(format!("  {task} has no standby yet. It gets a new one shortly, if another node can run it"));
             }
             None if running.iter().any(|task| task["Slot"] == slot) => {
@@ -208,6 +223,7 @@ mod tests {
         assert!(of(&service)[0].starts_with("  db.1 has no standby: "));
         service["UnrelatedFiles"] = json!([{"Slot": 1, "Volume": "pg", "NodeID": "node1"}]);
         assert!(of(&service)[1].ends_with(": skep volume rm --node node1 pg"));
+        service["UnrelatedFiles"] = Value::Null;
         service["Standbys"] = json!([{"Slot": 1, "Volumes": ["pg"], "Primary": "node1", "Node": "node3", "State": "current"}]);
         assert_eq!(of(&service), ["  db.1: its standby on node3 is up to date"]);
         assert_eq!((protected(&service, "node1"), protected(&service, "node3"), has_failed(&service)), (1, 0, false));
@@ -271,7 +287,13 @@ mod tests {
         assert_eq!(without_standby(&all, &nodes).as_deref(), Some(expected));
         let cause = &lines(&all[0], &[], &nodes, &Names::new([], &nodes), 0)[1];
         assert!(cause.starts_with("    The task could not run there (n2: needs 2"), "{cause}");
+        all[0]["Spec"]["Mode"]["Replicated"]["Replicas"] = json!(0);
+        all[0]["ServiceStatus"]["RunningTasks"] = json!(0);
+        all[0]["Scale"] = json!({"Asleep": true});
+        assert_eq!(without_standby(&all, &nodes).as_deref(), Some(expected));
+        assert_eq!(volumes_with_standby(&all, &nodes), [].into());
         all[0]["Spec"]["TaskTemplate"]["Resources"] = Value::Null;
+        assert_eq!(volumes_with_standby(&all, &nodes), ["pg"].into());
         assert!(without_standby(&all, &nodes).unwrap().ends_with(": dump. For the cause: skep why dump"));
     }
 }

@@ -173,6 +173,8 @@ pub(crate) fn own_files(service: &Value, names: &Names) -> Vec<String> {
 
 /// Names the volumes that the next task of a service without tasks would not reach.
 pub(crate) fn away_files(service: &Value, nodes: &[Value], names: &Names) -> Vec<String> {
+    let labels = serde_json::from_value(service["Spec"]["Labels"].clone()).unwrap_or_default();
+    let otherwise = if skep_options::volume_wait(&labels).is_some() { ", or starts without its files" } else { "" };
     let line = |away: &Value| {
         let holder = nodes.iter().find(|node| node["ID"] == away["Holder"])?;
         let state = match text(holder, "/Status/State") {
@@ -181,9 +183,7 @@ pub(crate) fn away_files(service: &Value, nodes: &[Value], names: &Names) -> Vec
         };
         let volume = text(away, "/Volume");
         let node = names.node(text(holder, "/ID"));
-        Some(format!(
-            "  Its volume {volume} is on {node}, which is {state}. The next task waits for it, or starts without its files."
-        ))
+        Some(format!("  Its volume {volume} is on {node}, which is {state}. The next task waits for it{otherwise}."))
     };
     service["AwayVolumes"].as_array().into_iter().flatten().take(MAX_TASKS).filter_map(line).collect()
 }

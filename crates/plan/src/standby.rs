@@ -502,14 +502,14 @@ pub(crate) fn problem(store: &Store, service: &Service) -> Option<(Option<Time>,
     if !is_requested(&service.spec.labels) {
         return None;
     }
-    let text = (1..=service.spec.mode.replicas()).find_map(|slot| {
+    let text = (1..=service.spec.mode.replicas().max(service.is_asleep().into())).find_map(|slot| {
         let own = service.standbys.iter().find(|standby| standby.slot == slot);
         let Some(standby) = own.or_else(|| shared(store, service, slot)) else {
             let task = desired_task(store, service, slot).filter(|task| task.status.state == TaskState::Running)?;
             // The settings of the swarm also apply before it has a second node for the service.
             let is_possible = || store.nodes().any(|node| Some(node.id) != task.node && admits(&service.spec.task, node));
             let is_expected = !protect::has_added(&service.spec.labels, COPIES) || is_possible();
-            return is_expected.then(|| format!("{} has no standby: no other node can run it", task.name()));
+            return is_expected.then(|| format!("{} has no standby: no other node can run it and take its files", task.name()));
         };
         let node = name(store, standby.node);
         match &standby.error {

@@ -1,6 +1,6 @@
 //! `GET /skep/v1/swarm/failures`: what the swarm would lose if one of its nodes failed. Nothing is written.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,19 +40,20 @@ pub(crate) async fn failures(State(app): State<ApiState>) -> Handled {
     let images = sole_images(&app, &pins.collect::<Vec<_>>()).await;
     let has_routers = all.iter().any(|view| view.node.underlay.is_behind_router);
     let relay = if has_routers { app.cluster.status().await?.tunnel.relay.map(|id| id.to_string()) } else { None };
-    let sole = SoleNodes { images, relay, entry: sole_entry(&app).await, volumes: idle_volumes(&ready, &found) };
+    let entry = sole_entry(&app).await;
     let describe = move || {
-        let found: Vec<Value> =
+        let services: Vec<Value> =
             found.iter().map(|service| services::shown(&standby_json::with_shared(service, &found), &[], false)).collect();
-        let templates = forecast::templates(&found);
+        let templates = forecast::templates(&services);
         let mut forecasts = BTreeMap::new();
         for (view, effects) in ready.iter().zip(&effects) {
             let mut shown = forecast::shown(effects);
             forecast::add_volumes(&mut shown, &templates);
             forecasts.insert(view.node.id.to_string(), shown);
         }
-        let nodes: Vec<Value> = all.iter().map(nodes::shown).collect();
-        let losses = skep_explain::failures(&nodes, &found, &forecasts, &sole);
+        let nodes: Vec<Value> = all.iter().map(nodes::with_status).collect();
+        let volumes = idle_volumes(&ready, &found, &skep_explain::volumes_with_standby(&services, &nodes));
+        let losses = skep_explain::failures(&nodes, &services, &forecasts, &SoleNodes { images, relay, entry, volumes });
         Failures { nodes: losses, unchecked }
     };
     body::computed(describe).await
@@ -72,16 +73,16 @@ async fn sole_images(app: &ApiState, pins: &[(ServiceId, &str)]) -> BTreeMap<Str
 }
 
 /// Returns the volumes that the forecast of a failure does not see, because no task would be affected.
-fn idle_volumes(nodes: &[NodeView], services: &[Arc<Service>]) -> BTreeMap<String, Vec<String>> {
+fn idle_volumes(nodes: &[NodeView], services: &[Arc<Service>], with_standby: &BTreeSet<&str>) -> BTreeMap<String, Vec<String>> {
     let users = swarm_volumes::users(services);
     let is_idle = |node: &Node, name: &String| {
         let is_covered = |user: &&Service| {
             let has_task = user.spec.mode.replicas() > 0 && node.spec.availability != Availability::Drain;
             let is_dispensable = skep_options::volume_wait(&user.spec.labels) == Some(Duration::ZERO)
                 || user.spec.labels.contains_key(skep_options::EXPIRES);
-            has_task || is_dispensable || user.standbys.iter().any(|standby| standby.volumes.contains(name))
+            has_task || is_dispensable
         };
-        !users.get(name).into_iter().flatten().any(is_covered)
+        !with_standby.contains(name.as_str()) && !users.get(name).into_iter().flatten().any(is_covered)
     };
     let of_node = |NodeView { node, .. }: &NodeView| {
         let idle: Vec<String> = node.volumes.keys().filter(|name| is_idle(node, name)).cloned().collect();

@@ -218,7 +218,9 @@ fn service_problem(
         };
         return Some((Severity::Failure, found));
     }
-    if is_active && let Some(found) = standby::problem(store, service) {
+    if (is_active || service.is_asleep())
+        && let Some(found) = standby::problem(store, service)
+    {
         return Some((Severity::Standby, found));
     }
     if is_active && let Some(found) = backups::problem(store, service) {
