@@ -7,7 +7,7 @@ use axum::response::IntoResponse;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use skep_engine_api::NewVolume;
-use skep_types::container::{ContainerInfo, ContainerState, TASK_LABEL, VolumeInfo};
+use skep_types::container::{ContainerInfo, ContainerState, VolumeInfo};
 use skep_types::control::Code;
 
 use crate::ApiState;
@@ -116,13 +116,19 @@ pub(crate) async fn remove(
 ) -> Handled {
     let force = truth(query.force.as_ref());
     let mut ended = Vec::new();
-    if truth(query.tasks.as_ref()) {
-        let volume = app.volumes.get(&name).await?;
+    if truth(query.tasks.as_ref())
+        && let Ok(volume) = app.volumes.get(&name).await
+    {
         ended = admission::containers(&app).await?;
-        ended.retain(|container| {
-            let is_task = container.config.labels.contains_key(TASK_LABEL);
-            is_task && container.state == ContainerState::Exited && users(std::slice::from_ref(container), &volume) > 0
-        });
+        ended.retain(|container| users(std::slice::from_ref(container), &volume) > 0);
+        // A container of the swarm socket has a task but no service, and belongs to its user.
+        let is_ended_task = |container: &ContainerInfo| {
+            container.config.labels.contains_key("com.docker.swarm.service.id") && container.state == ContainerState::Exited
+        };
+        if !ended.iter().all(is_ended_task) {
+            // The volume stays, so the logs stay too.
+            ended.clear();
+        }
     }
     if !force
         && let Ok(volume) = app.volumes.get(&name).await

@@ -311,7 +311,7 @@ async fn rm(app: &App, matches: &Matches) -> Result<u8, Failure> {
             },
         };
         place.client.call("DELETE", &path, None).await.map_err(|e| match place.failure(e) {
-            // Ended tasks keep their containers for a while, and only their node can remove those.
+            // Only their node can remove these containers.
             used if place.node.is_some() && used.message.contains("volume is in use") => Failure::new(format!(
                 "{}\nIf these containers have ended, remove them with skep rm{}",
                 used.message,

@@ -160,7 +160,16 @@ fn advice_of_why_removes_the_files_that_prevent_a_standby() {
     let _ = skep(&bed, "service update --quiet --label-add skep.volume.copies=2 db").ok();
     let advice = format!("volume rm --node {home} pg");
     bed.await_text("manager", "skep why db", &advice);
-    let _ = skep(&bed, &advice).ok();
+    let _ = bed.d(home, "run --name mine -v pg:/data busybox true").ok();
+    let containers = bed.d(home, "ps -aq").ok();
+    skep(&bed, &advice).fails("in use");
+    assert_eq!(bed.d(home, "ps -aq").ok(), containers);
+    let _ = bed.d(home, "rm mine").ok();
+    // The former task may still be stopping.
+    wait("the removal", || {
+        let run = skep(&bed, &advice);
+        that(run.code == 0, run.err)
+    });
     bed.await_text("manager", "skep why db", &format!("its standby on {home} is up to date"));
     skep(&bed, &format!("volume rm --node {other} pg")).fails("in use");
 }
