@@ -23,6 +23,7 @@ use crate::app::{App, Failure};
 use crate::client::{ClientError, escape};
 use crate::grammar::{Arity, Command, Matches};
 use crate::output::{print, warn};
+use crate::response::optional;
 use crate::terminal::require_consent;
 
 /// Interval at which the state of the backup is requested.
@@ -57,6 +58,9 @@ async fn protect(app: &App, matches: &Matches) -> Result<u8, Failure> {
         return Err(Failure::new(format!("conflicting options: --{flag} has no effect with --off")));
     }
     check_manager(app).await?;
+    if optional(app.unversioned().call("GET", "/skep/v1/recovery", None).await)?.is_none() {
+        return Err(Failure::new("protect the swarm: this manager needs Skep 0.3.0 or newer: first run skep host upgrade"));
+    }
     let labels = app.client().await?.call("GET", "/swarm", None).await?["Spec"]["Labels"].take();
     let mut to = text(&labels[TO]).to_owned();
     let old_secret = text(&labels[SECRET]);

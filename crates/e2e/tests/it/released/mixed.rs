@@ -283,6 +283,7 @@ fn commands_see_the_standbys_of_a_manager_on_the_previous_release() {
         Run::of(Command::new(binary()).env("DOCKER_HOST", &socket).env("DOCKER_CONFIG", bed.scratch()).args(line.split(' ')))
     };
     skep("node update --availability pause worker2").ok();
+    skep("protect").fails("first run skep host upgrade");
     let options = "-l skep.volume.copies=2 --mount src=pg,dst=/d --constraint node.role==worker --stop-grace-period 1s";
     skep(&format!("service create --quiet --name db {options} busybox sleep 9999")).ok();
     skep("host rm --force worker1").fails("pg should have a standby, but has none");
