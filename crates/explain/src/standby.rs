@@ -153,9 +153,9 @@ fn unrelated(row: &Value, names: &Names) -> String {
 
 /// Describes a failover.
 fn failover(task: &str, failover: &Value, nodes: &[Value], names: &Names, now: Moment) -> String {
-    let is_member = nodes.iter().any(|node| node["ID"] == failover["From"]);
-    let from = if is_member { names.node(text(failover, "/From")) } else { "a node that is now removed" };
-    let to = names.node(text(failover, "/To"));
+    let is_member = |field: &str| nodes.iter().any(|node| node["ID"] == failover[field]);
+    let from = if is_member("From") { names.node(text(failover, "/From")) } else { "a node that is now removed" };
+    let to = if is_member("To") { names.node(text(failover, "/To")) } else { "on a node that is now removed" };
     let loss = match failover["Missing"].as_u64().unwrap_or(0).div_ceil(1_000_000_000) {
         // Such a failover is usually planned.
         0 => format!(", from {from}. No changes are missing."),

@@ -176,12 +176,17 @@ pub(crate) fn away_files(service: &Value, nodes: &[Value], names: &Names) -> Vec
     let labels = serde_json::from_value(service["Spec"]["Labels"].clone()).unwrap_or_default();
     let otherwise = if skep_options::volume_wait(&labels).is_some() { ", or starts without its files" } else { "" };
     let line = |away: &Value| {
-        let holder = nodes.iter().find(|node| node["ID"] == away["Holder"])?;
+        let volume = text(away, "/Volume");
+        let Some(holder) = nodes.iter().find(|node| node["ID"] == away["Holder"]) else {
+            return Some(format!(
+                "  Its volume {volume} was on a node that is now removed. skep volume backups {volume} lists its backups, and skep \
+                 volume ls --swarm --all its copies, of which some are kept for only a day."
+            ));
+        };
         let state = match text(holder, "/Status/State") {
             "ready" => crate::standby::closed_state(holder)?,
             state => state,
         };
-        let volume = text(away, "/Volume");
         let node = names.node(text(holder, "/ID"));
         Some(format!("  Its volume {volume} is on {node}, which is {state}. The next task waits for it{otherwise}."))
     };

@@ -57,7 +57,7 @@ fn unrelated_files(service: &Service, slot: u64, nodes: &[NodeView]) -> Vec<Valu
 
 /// Returns the JSON of a service with its shared standbys and extra fields. `OwnVolumes` lists the volumes for which it does not use the
 /// recorded files, `LeftDirectories` its directories whose live files are on another node, `AwayVolumes` those on nodes that accept no
-/// tasks, and `UnrelatedFiles` those that prevent a standby. Only `why` requests this, because it reads all nodes.
+/// tasks or were removed, and `UnrelatedFiles` those that prevent a standby. Only `why` requests this, because it reads all nodes.
 pub(crate) async fn with_volumes(app: &ApiState, service: &Service, show: impl FnOnce(&Service) -> Value) -> Handled<Value> {
     let mounted: BTreeSet<&str> = skep_types::volume::on_node(&service.spec.task.container).collect();
     if mounted.is_empty() {
@@ -65,6 +65,7 @@ pub(crate) async fn with_volumes(app: &ApiState, service: &Service, show: impl F
     }
     let all = if lacks_standby(service) { services::fetch(app, ControlRequest::ListServices).await? } else { Vec::new() };
     let nodes = nodes::fetch(app, ControlRequest::ListNodes).await?;
+    let cluster = app.cluster.info().await.cluster;
     let apart = nodes.iter().flat_map(|view| view.node.volumes.values()).filter(|record| record.apart.contains(&service.id));
     let mut shown = show(&with_shared(service, &all));
     shown["OwnVolumes"] = apart.map(|record| json!({"Volume": record.claim.name, "Holder": record.holder})).collect();
@@ -76,7 +77,9 @@ pub(crate) async fn with_volumes(app: &ApiState, service: &Service, show: impl F
     shown["LeftDirectories"] = mounted.iter().filter_map(left).collect();
     let closed = all().filter(|node| !node.accepts_tasks());
     let away = closed.flat_map(|node| mounted.iter().filter_map(|name| node.volumes.get(*name)));
-    let away = away.filter(|record| !record.apart.contains(&service.id));
+    let lost =
+        cluster.iter().flat_map(|cluster| &cluster.lost_volumes).filter(|record| mounted.contains(record.claim.name.as_str()));
+    let away = away.chain(lost).filter(|record| !record.apart.contains(&service.id));
     shown["AwayVolumes"] = away.map(|record| json!({"Volume": record.claim.name, "Holder": record.holder})).collect();
     shown["UnrelatedFiles"] = open_slots(service).flat_map(|slot| unrelated_files(service, slot, &nodes)).collect();
     Ok(shown)

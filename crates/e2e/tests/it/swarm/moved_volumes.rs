@@ -175,6 +175,17 @@ fn advice_of_why_removes_the_files_that_prevent_a_standby() {
 }
 
 #[test]
+fn why_names_the_lost_volume_of_a_stopped_service() {
+    needs!();
+    let Some((bed, [home, _])) = hosts(&["skep.volume.wait=forever"]) else { return skip("needs the static busybox") };
+    let _ = skep(&bed, "service scale db=0").ok();
+    bed.power_off(home);
+    bed.await_text("manager", "skep why db", "which is down. The next task waits for it.");
+    let _ = skep(&bed, &format!("host rm --lost --force {home}")).ok();
+    bed.await_text("manager", "skep why db", "Its volume pg was on a node that is now removed");
+}
+
+#[test]
 fn move_survives_the_end_of_each_daemon() {
     needs!();
     // Each step then lasts long enough to be seen.
