@@ -20,6 +20,8 @@ const ROOT: &str = "swarm-root-ca.crt";
 const KEYS: &str = "swarm-node.key";
 const CHAIN: &str = "swarm-node.crt";
 const HOST_KEY: &str = "host.key";
+/// Max attempts to remove a directory. Only a late write makes one fail, and each task of the host has about one of those.
+const REMOVALS: usize = 1000;
 
 /// Content of `state.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,10 +62,7 @@ pub(crate) struct NodeFiles(pub(crate) PathBuf);
 fn write(path: &Path, bytes: &[u8], mode: u32) -> std::io::Result<()> {
     let tmp = path.with_extension("tmp");
     // An earlier attempt may have left a file with another mode.
-    match std::fs::remove_file(&tmp) {
-        Err(e) if e.kind() != std::io::ErrorKind::NotFound => return Err(e),
-        _ => {}
-    }
+    remove(&tmp)?;
     let mut f = std::fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(&tmp)?;
     f.write_all(bytes)?;
     f.sync_all()?;
@@ -74,6 +73,26 @@ fn write(path: &Path, bytes: &[u8], mode: u32) -> std::io::Result<()> {
 /// Reads a file. Errors contain its path.
 fn read(path: &Path) -> std::io::Result<Vec<u8>> {
     std::fs::read(path).map_err(|e| std::io::Error::new(e.kind(), format!("{}: {e}", path.display())))
+}
+
+/// Removes a file. Succeeds if it does not exist.
+fn remove(path: &Path) -> std::io::Result<()> {
+    match std::fs::remove_file(path) {
+        Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}
+
+/// Removes a directory, if it exists. A stopped agent or manager still completes the writes that it has begun, and these can add files.
+fn remove_dir(path: &Path) -> std::io::Result<()> {
+    for _ in 0..REMOVALS {
+        match std::fs::remove_dir_all(path) {
+            Err(e) if e.kind() == std::io::ErrorKind::DirectoryNotEmpty => {}
+            Err(e) if e.kind() == std::io::ErrorKind::NotFound => return Ok(()),
+            result => return result,
+        }
+    }
+    Err(std::io::ErrorKind::DirectoryNotEmpty.into())
 }
 
 impl NodeFiles {
@@ -190,31 +209,42 @@ impl NodeFiles {
     }
 
     pub(crate) fn remove_host_key(&self) -> std::io::Result<()> {
-        match std::fs::remove_file(self.0.join(HOST_KEY)) {
-            Err(e) if e.kind() != std::io::ErrorKind::NotFound => Err(e),
-            _ => Ok(()),
-        }
+        remove(&self.0.join(HOST_KEY))
     }
 
     /// Removes all files of the swarm. The host is a member until the state file is gone. Missing files are ignored.
     pub(crate) fn wipe(&self) -> std::io::Result<()> {
-        let ignore = |r: std::io::Result<()>| match r {
-            Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(()),
-            r => r,
-        };
-        ignore(std::fs::remove_dir_all(self.worker()))?;
-        ignore(std::fs::remove_file(self.copy_of(&self.state())))?;
-        ignore(std::fs::remove_file(self.state()))?;
-        for d in [self.certificates(), self.raft()] {
-            ignore(std::fs::remove_dir_all(d))?;
-        }
-        Ok(())
+        remove_dir(&self.worker())?;
+        remove(&self.copy_of(&self.state()))?;
+        remove(&self.state())?;
+        remove_dir(&self.certificates())?;
+        self.wipe_raft()
     }
 
     pub(crate) fn wipe_raft(&self) -> std::io::Result<()> {
-        match std::fs::remove_dir_all(self.raft()) {
-            Err(e) if e.kind() != std::io::ErrorKind::NotFound => Err(e),
-            _ => Ok(()),
+        remove_dir(&self.raft())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn late_writes_do_not_prevent_the_removal() {
+        for part in [NodeFiles::worker, NodeFiles::raft].repeat(10) {
+            let root = tempfile::tempdir().unwrap();
+            let files = NodeFiles(root.path().to_owned());
+            let dir = part(&files);
+            std::fs::create_dir(&dir).unwrap();
+            let create = |number: usize| std::fs::File::create(dir.join(number.to_string())).map(drop);
+            (0..200).try_for_each(create).unwrap();
+            std::thread::scope(|scope| {
+                // Fails when the directory is gone.
+                scope.spawn(|| (200..700).try_for_each(create));
+                files.wipe().unwrap();
+            });
+            assert!(!dir.exists());
         }
     }
 }
