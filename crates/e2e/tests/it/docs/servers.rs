@@ -28,8 +28,6 @@ const TOKEN: &str = "SWMTKN-1-…";
 /// Number of such sets of servers that this process has created.
 static WORLDS: AtomicUsize = AtomicUsize::new(0);
 
-/// Program that writes the packages. It is built with the tests.
-const XTASK: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/../debug/xtask");
 /// Creates namespaces, cgroups and network, then waits until it is killed.
 const WORLD: &str = include_str!("world.sh");
 /// Gives a host its own files, then becomes its shell.
@@ -62,6 +60,12 @@ struct Shell {
     process: Child,
     input: ChildStdin,
     output: Receiver<String>,
+}
+
+/// Returns the program that writes the packages. It is built with the tests.
+fn xtask() -> PathBuf {
+    // The path must not lead through this directory: Cargo creates it only while it compiles a test, so a restored cache may lack it.
+    Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("debug").join("xtask")
 }
 
 fn write_program(path: &Path, text: &str) {
@@ -105,7 +109,8 @@ impl Testbed {
         std::fs::create_dir_all(dir.join("bin")).expect("a directory");
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().expect("the repository");
         for (program, text) in STAND_INS {
-            let text = text.replace("@BINARY@", &testbed::binary().to_string_lossy()).replace("@XTASK@", XTASK);
+            let text = text.replace("@BINARY@", &testbed::binary().to_string_lossy());
+            let text = text.replace("@XTASK@", &xtask().to_string_lossy());
             write_program(&dir.join("bin").join(program), &text.replace("@ROOT@", &root.to_string_lossy()));
         }
         write_program(&dir.join("host.sh"), HOST);
