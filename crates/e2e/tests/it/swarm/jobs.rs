@@ -36,8 +36,7 @@ fn scheduled_job_runs_on_time_although_the_leader_dies() {
     bed.load(images::archive(&busybox, "busybox:latest"));
     let create = "service create -d --name tick --mode replicated-job --label";
     let create: Vec<&str> = create.split(' ').chain(["skep.schedule=every 5s", "busybox", "true"]).collect();
-    let made = bed.docker("manager", &create);
-    assert!(made.code == 0 && made.err.contains("tick: next run at "), "{}{}", made.out, made.err);
+    let _ = bed.docker("manager", &create).ok();
     let succeeded = |host: &str, after: &str| {
         wait("a successful run", || {
             let runs = runs(&bed, host, "tick");
@@ -115,7 +114,10 @@ fn clients_wait_only_for_runs_that_they_start_and_report_failures() {
     let create = "service create --no-resolve-image --mode replicated-job --restart-condition none --name";
     skep(&format!("{create} once busybox false")).fails("job once has failed, and is not restarted: task: non-zero exit (1)");
 
-    let _ = bed.d("manager", &format!("{create} yearly --label skep.schedule=@yearly busybox false")).ok();
+    // The notice is left out during a run, and a frequent job may already have begun one.
+    let made = bed.d("manager", &format!("{create} yearly --label skep.schedule=@yearly busybox false"));
+    assert!(made.code == 0 && made.err.contains("yearly: next run "), "{}{}", made.out, made.err);
+    assert!(made.err.contains(" at 00:00 UTC, in "), "{}", made.err);
     bed.d("manager", "service update --force yearly").fails("the run of the job has failed");
     skep("service update --force yearly").fails("job yearly has failed");
     let _ = bed.d("manager", "service update --args true yearly").ok();
