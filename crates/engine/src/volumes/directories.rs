@@ -44,8 +44,10 @@ pub(super) enum DirectoryState {
     Intact,
     /// It is this other directory.
     Replaced(DirectoryId),
-    /// It does not exist, or its files are being replaced.
+    /// It does not exist.
     Missing,
+    /// Its files are being exchanged; see [`Replacement`].
+    Changing,
 }
 
 pub(super) fn identify(dir: &Directory) -> io::Result<DirectoryId> {
@@ -97,7 +99,7 @@ impl VolumeStore {
     pub(super) fn directory_state(&self, name: &str) -> Option<DirectoryState> {
         let StoredDirectory { directory, replacement } = self.directory(name)?;
         Some(match Directory::open(Path::new(&directory.path)).and_then(|dir| identify(&dir)) {
-            _ if replacement.is_some() => DirectoryState::Missing,
+            _ if replacement.is_some() => DirectoryState::Changing,
             Ok(id) if id == directory.id => DirectoryState::Intact,
             Ok(id) => DirectoryState::Replaced(id),
             Err(_) => DirectoryState::Missing,
@@ -123,7 +125,7 @@ impl VolumeStore {
         let cause = match self.directory_state(name)? {
             DirectoryState::Intact => return None,
             DirectoryState::Replaced(_) => "is another directory than the one that had its files",
-            DirectoryState::Missing => "is missing",
+            DirectoryState::Missing | DirectoryState::Changing => "is missing",
         };
         let path = self.directory(name)?.directory.path;
         Some(format!("{path} of volume {name} {cause}: mount its disk, or run skep up in the project"))
@@ -150,7 +152,7 @@ impl VolumeStore {
         let is_chosen = match self.directory_state(name) {
             None | Some(DirectoryState::Intact) => false,
             Some(DirectoryState::Replaced(id)) => claim.files.origin().is_none_or(|origin| origin == id.origin()),
-            Some(DirectoryState::Missing) => claim.files.origin().is_none(),
+            Some(DirectoryState::Missing | DirectoryState::Changing) => claim.files.origin().is_none(),
         };
         match self.directory(name) {
             Some(stored) if is_chosen => self.adopt_directory(name, &stored.directory.path).map(drop),

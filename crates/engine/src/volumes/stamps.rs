@@ -55,8 +55,8 @@ impl VolumeStore {
     }
 
     /// Returns the files of a volume. `None` if its directory was deleted on the host.
-    fn files(&self, info: &VolumeInfo) -> Option<VolumeFiles> {
-        let exists = match self.directory_state(&info.name) {
+    fn files(&self, info: &VolumeInfo, directory: Option<DirectoryState>) -> Option<VolumeFiles> {
+        let exists = match directory {
             Some(DirectoryState::Replaced(id)) => {
                 return Some(VolumeFiles { stamp: Stamp { origin: id.origin(), generation: 0 }, installed: None });
             }
@@ -67,18 +67,22 @@ impl VolumeStore {
     }
 
     fn describe(&self, name: &str, info: Option<&VolumeInfo>) -> NodeVolume {
-        let is_directory = self.directory(name).is_some();
+        let directory = self.directory_state(name);
+        let is_directory = directory.is_some();
         let is_placeholder = |entry: std::fs::DirEntry| is_directory && is_placeholder(entry.file_name().as_encoded_bytes());
         let is_empty = |info: &VolumeInfo| {
             std::fs::read_dir(&info.mountpoint).is_ok_and(|mut all| all.all(|entry| entry.is_ok_and(is_placeholder)))
         };
-        let files = info.and_then(|info| self.files(info));
+        let files = info.and_then(|info| self.files(info, directory));
+        // With the entry, the managers would continue with whatever is at the path: a mount point, or a directory before its restore.
+        let is_lost = matches!(directory, Some(DirectoryState::Missing | DirectoryState::Replaced(_)));
+        let discarded = crate::lock(&self.discarded).iter().find(|(other, _)| other == name).map(|(_, files)| *files);
         let is_unrecorded = files.is_some_and(|files| files.stamp.generation == 0);
         NodeVolume {
             files,
             is_empty: info.is_some_and(|info| is_unrecorded && info.is_plain() && is_empty(info)),
             has_options: info.is_some_and(|info| !info.is_plain()),
-            discarded: crate::lock(&self.discarded).iter().find(|(other, _)| other == name).map(|(_, files)| *files),
+            discarded: if is_lost { None } else { discarded },
         }
     }
 
@@ -116,7 +120,7 @@ impl VolumeStore {
         let volume = self.describe(name, self.get(name).ok().as_ref());
         let refusal = |cause: &str| format!("use volume {name}: {cause}: skep why names the next step");
         let text = match (claim.admit(&volume), self.directory_problem(name)) {
-            // The entry of earlier files says nothing about a directory that is not mounted yet.
+            // The entry of earlier files says nothing about a directory whose files are still being exchanged.
             (Admission::Discarded | Admission::Refused, Some(problem)) => problem,
             (Admission::Refused, None) if volume.files.is_some() => refusal("this node has other files under its name"),
             (Admission::Refused, None) => refusal("its files are no longer on this node"),

@@ -157,12 +157,15 @@ volumes: {uploads: {}}";
     shop.await_target("manager");
     let time = shop.bed.sh("manager", "date +%FT%T; sleep 1").ok();
     let directory = shop.volume();
-    for removed in [&[&directory, "shop_uploads"][..], &[]] {
+    for (removed, is_created_again) in [(&[&directory, "shop_uploads"][..], false), (&[], false), (&[], true)] {
         let _ = shop.skep("down").ok();
         for volume in removed {
             wait("the removal", || that(shop.skep(&format!("volume rm {volume}")).code == 0, "refused"));
         }
         fs::remove_dir_all(shop.directory.join("data")).expect("deleted");
+        if is_created_again {
+            fs::create_dir(shop.directory.join("data")).expect("created");
+        }
         shop.await_target("manager");
         shop.skep("recover --replace --yes").fails("choose an earlier backup with --at");
         let recover = format!("recover --replace --at {time} shop");

@@ -2,7 +2,8 @@
 
 #![allow(clippy::unwrap_used)]
 
-use skep_types::stamp::ClaimedFiles;
+use skep_types::MoveId;
+use skep_types::stamp::{Admission, ClaimedFiles};
 
 use super::*;
 
@@ -43,6 +44,34 @@ fn only_the_adopted_directory_has_the_files_of_its_volume() {
 }
 
 #[test]
+fn restore_does_not_offer_another_directory_or_none_as_the_files() {
+    let root = tempfile::tempdir().unwrap();
+    let path = root.path().join("data");
+    let volumes = VolumeStore::open(root.path()).unwrap();
+    volumes.adopt_directory("v", path.to_str().unwrap()).unwrap();
+    volumes.claim(&claim_of(&volumes, 1)).unwrap();
+    let claim = claim_of(&volumes, 1);
+    let origin = claim.files.origin().unwrap();
+    // The managers change their record for `Discarded`.
+    let as_reported = || claim.admit(&volumes.report().by_name["v"]);
+    let replace = |away: &str| {
+        fs::rename(&path, root.path().join(away)).unwrap();
+        assert_eq!(as_reported(), Admission::Refused, "no directory, {away}");
+        fs::create_dir(&path).unwrap();
+        assert_eq!(as_reported(), Admission::Refused, "another directory, {away}");
+    };
+
+    // The first step of a restore.
+    volumes.discard_stamp("v", volumes.get("v").ok().as_ref()).unwrap();
+    replace("during the restore");
+    fs::create_dir_all(volumes.received(MoveId(1), "v")).unwrap();
+    volumes.install_restored(MoveId(1), "v", origin).unwrap();
+    assert_eq!(as_reported(), Admission::Granted(Some(origin)));
+    // As when the host starts without its disk, before a task has used the restored files.
+    replace("after the restore");
+}
+
+#[test]
 fn moved_directory_keeps_its_stamp_and_outlives_its_volume() {
     let root = tempfile::tempdir().unwrap();
     let [old, new] = ["old", "new"].map(|name| root.path().join(name));
@@ -53,7 +82,7 @@ fn moved_directory_keeps_its_stamp_and_outlives_its_volume() {
     fs::rename(&old, &new).unwrap();
     volumes.adopt_directory("v", new.to_str().unwrap()).unwrap();
     volumes.claim(&claim).unwrap();
-    volumes.retire(skep_types::MoveId(1), "v").unwrap();
+    volumes.retire(MoveId(1), "v").unwrap();
     volumes.remove("v", false, &[]).unwrap();
     assert!(new.join("rows").exists() && volumes.report().directories.is_empty());
 }
