@@ -124,11 +124,12 @@ async fn take(shared: &Arc<NodeContext>, event: AgentEvent) -> Result<(), Contro
     match event {
         AgentEvent::RoleChanged(_) => role::change(shared).await,
         AgentEvent::Roots(pem) => role::trust(shared, pem).await?,
-        AgentEvent::Managers(m) => {
+        AgentEvent::Managers(_) => {
             let mut slot = shared.running.lock().await;
             if let Some(r) = slot.as_mut() {
-                r.disk.managers.clone_from(&m);
-                shared.set_view(|v| v.managers = m);
+                // The event may be from an agent that was replaced while it waited for the lock.
+                r.disk.managers = r.agent.managers();
+                shared.set_view(|v| v.managers.clone_from(&r.disk.managers));
                 shared.files.save(&r.disk).map_err(|e| internal("write swarm state", e))?;
             }
         }
@@ -157,7 +158,19 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use std::time::{Duration, Instant};
 
-    use super::testbed::{allow_slow_restarts, create, nodes, spread, three, web};
+    use super::testbed::{Machine, allow_slow_restarts, create, nodes, spread, three, web};
+    use super::{AgentEvent, take};
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn late_list_of_a_former_agent_does_not_replace_the_managers() {
+        let a = Machine::new("a").await;
+        a.init().await;
+        let managers = a.node.info().managers;
+        let former = vec![(managers[0].0, "127.0.0.9:2377".to_owned())];
+        take(&a.node.shared, AgentEvent::Managers(former)).await.unwrap();
+        assert_eq!(a.node.info().managers, managers);
+        assert_eq!(a.node.shared.files.load().unwrap().unwrap().managers, managers);
+    }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn manager_restarts_after_raft_failure() {
