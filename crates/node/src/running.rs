@@ -202,10 +202,9 @@ pub(crate) async fn start_agent(
     disk: &NodeRecord,
     tls: &Tls,
 ) -> Result<(Agent, mpsc::Receiver<AgentEvent>), ControlError> {
+    let own = (disk.role == skep_types::spec::Role::Manager).then(|| disk.advertise.clone());
     let mut managers = disk.managers.clone();
-    if disk.role == skep_types::spec::Role::Manager {
-        managers.push((disk.node, disk.advertise.clone()));
-    }
+    managers.extend(own.clone().map(|addr| (disk.node, addr)));
     let advertised = hostport::split(&disk.advertise).0.parse().ok();
     let translated = disk.data_path.into_iter().chain(advertised).filter(|addr| !is_own(*addr));
     // Another machine may have got an address that this host has lost.
@@ -229,7 +228,12 @@ pub(crate) async fn start_agent(
             underlay: shared.underlay.clone(),
         },
     };
-    Ok(Agent::start(config).await)
+    let (agent, events) = Agent::start(config).await;
+    if let Some(addr) = own {
+        // The leader's list may still have a former address, and the agent gets the next list only through a session.
+        agent.add_manager(addr);
+    }
+    Ok((agent, events))
 }
 
 #[cfg(test)]

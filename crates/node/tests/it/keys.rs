@@ -371,6 +371,24 @@ async fn managers_with_expired_certificates_renew_them_alone() {
     }
 }
 
+/// The first session can get a list with the former address, and the new certificate then ends that session. This depends on timing.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn manager_with_a_new_address_keeps_its_own_agent() {
+    let a = Machine::new("a").await;
+    a.init().await;
+    for last in 2..22 {
+        let addr = std::net::Ipv4Addr::new(127, 0, 0, last);
+        let request =
+            skep_types::certificate::RenewRequest { advertise: Some((addr, AdvertiseFrom::Given)), ..renewal("", "") };
+        a.node.renew(request).await.unwrap();
+        until!(
+            "the agent knows the new address",
+            a.node.info().managers.iter().any(|(_, at)| at.starts_with(&format!("{addr}:")))
+        );
+    }
+    until!("only the last address", matches!(&a.node.info().managers[..], [(_, at)] if at.starts_with("127.0.0.21:")));
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn swarm_uses_root_certificate_of_operator() {
     let (a, b) = (Machine::new("a").await, Machine::new("b").await);
