@@ -51,7 +51,7 @@ pub(super) fn answer(query: &[u8], table: &DnsTable, udp: bool, start: usize) ->
         && let Some(target) = table.pointer(&name)
     {
         reply.answers.push(record(RData::PTR(PTR(Name::new_unchecked(&target).into_owned()))));
-        return finish(reply, RCODE::NoError);
+        return sized(&packet, reply, udp);
     }
     if question.qtype == QTYPE::TYPE(TYPE::SRV)
         && let Some((port, targets)) = table.service(&name)
@@ -81,6 +81,8 @@ pub(super) fn answer(query: &[u8], table: &DnsTable, udp: bool, start: usize) ->
 
 /// Size of a DNS header.
 const HEADER: usize = 12;
+/// Maximum size of an encoded name (RFC 1035, 2.3.4). A response repeats the name, and must fit into `PLAIN_UDP`.
+const MAX_NAME: usize = 255;
 
 /// Answers a query that the DNS library cannot parse, usually because it does not know the record type. Known names have no such records;
 /// all other queries are forwarded unchanged.
@@ -113,6 +115,7 @@ fn question(query: &[u8]) -> Option<(String, &[u8])> {
         let len = usize::from(*query.get(at)?);
         at += 1;
         match len {
+            _ if at - HEADER > MAX_NAME => return None,
             0 => break,
             // Questions contain no compressed names.
             64.. => return None,
@@ -285,6 +288,28 @@ mod tests {
         assert!(reply(&more).answers.len() == 100 && reply(&more).opt().is_some());
         let got = answer(&query("my_web", TYPE::A), &table(100), false, 0);
         assert_eq!(reply(&got).answers.len(), 100);
+    }
+
+    #[test]
+    fn name_above_the_limit_is_a_format_error() {
+        // With their lengths and the final zero, the labels have 255, 256 and 641 bytes.
+        for (labels, code) in [(&[63, 63, 63, 61][..], 3), (&[63, 63, 63, 62], 1), (&[63; 10], 1)] {
+            let mut message = vec![0, 7, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
+            message.extend(labels.iter().flat_map(|len| [vec![*len], vec![b'a'; usize::from(*len)]].concat()));
+            // The type is SSHFP, which the DNS library does not know.
+            message.extend([0, 0, 44, 0, 1]);
+            assert_eq!(reply_code(&answer(&message, &table(1), true, 0)), code, "{labels:?}");
+        }
+    }
+
+    #[test]
+    fn reverse_query_needs_an_exact_address_and_has_the_same_limit() {
+        let mut table = table(1);
+        let got = answer(&query("b._dns-sd._udp.1.0.0.10.in-addr.arpa", TYPE::PTR), &table, true, 0);
+        assert_eq!(reply(&got).rcode(), RCODE::NameError);
+        table.networks[0].reverse.insert(Ipv4Addr::new(10, 0, 0, 1).into(), ["container"; 60].join("."));
+        let got = answer(&query("1.0.0.10.in-addr.arpa", TYPE::PTR), &table, true, 0);
+        assert!(reply(&got).has_flags(PacketFlag::TRUNCATION) && reply(&got).answers.is_empty());
     }
 
     #[test]

@@ -78,7 +78,7 @@ impl DnsTable {
             Some(digits) => IpAddr::from(six(digits)?),
             None => {
                 let parts = question.strip_suffix(".in-addr.arpa")?.split('.').rev();
-                let octets: Vec<u8> = parts.map_while(|p| p.parse().ok()).collect();
+                let octets: Vec<u8> = parts.map(|p| p.parse().ok()).collect::<Option<_>>()?;
                 Ipv4Addr::from(<[u8; 4]>::try_from(octets).ok()?).into()
             }
         };
