@@ -48,8 +48,13 @@ export function listen(context) {
 /** Opens a page, again if the network has changed meanwhile. */
 export async function visit(page, url) {
   let again;
+  const reload = async () => {
+    // Without its styles, the page still takes the key out of the address, and has nothing to continue with until it gets its session.
+    await page.locator("main.empty[aria-busy]").waitFor({ state: "detached" });
+    await page.reload();
+  };
   const failed = (request) => {
-    if (INTERRUPTED.test(request.failure()?.errorText) && /document|script|stylesheet/.test(request.resourceType())) again ??= () => page.reload();
+    if (INTERRUPTED.test(request.failure()?.errorText) && /document|script|stylesheet/.test(request.resourceType())) again ??= reload;
   };
   page.on("requestfailed", failed);
   for (let load = () => page.goto(url); load; load = again) {
