@@ -217,13 +217,13 @@ impl Testbed {
             self.index += 1;
             let before = self.store.clone();
             self.apply(&t);
-            self.check();
+            self.check(&before);
             self.placed(&before, &t);
         }
         panic!("planning does not come to an end");
     }
 
-    fn check(&self) {
+    fn check(&self, before: &Store) {
         let mut addresses = BTreeSet::new();
         let mut live: BTreeMap<(ServiceId, SlotKey), usize> = BTreeMap::new();
         for t in self.store.tasks() {
@@ -249,7 +249,12 @@ impl Testbed {
                 && t.status.state >= TaskState::Assigned
                 && !t.status.state.is_terminal()
         };
-        let shares = self.store.tasks().filter(starts).find(|t| volume::is_in_use(&self.store, t));
+        // Replicas on one node share its volumes, so those that a scale-down keeps have started beside those that it removes.
+        let is_kept = |t: &Task| {
+            let is_earlier = |o: &Arc<Task>| o.id != t.id && o.node == t.node && !o.status.state.is_terminal();
+            before.task(t.id).is_some_and(|t| starts(&t)) && !self.store.tasks_of_slot(t.service, t.slot_key()).any(is_earlier)
+        };
+        let shares = self.store.tasks().filter(|t| starts(t) && !is_kept(t)).find(|t| volume::is_in_use(&self.store, t));
         assert!(start_first || shares.is_none(), "{shares:?} starts while another task uses its volume");
     }
 

@@ -1,6 +1,7 @@
 //! Property tests: after random events, all invariants hold and the service converges.
 
 use proptest::prelude::*;
+use proptest::test_runner::{RngSeed, TestRunner};
 
 use super::*;
 use crate::alerts::problems::{is_calm, task_problem};
@@ -132,34 +133,40 @@ fn anything(dice: &[u8; 8], events: Vec<(u8, u8, u128)>) {
     assert!((1..=4).all(|id| w.store.load(NodeId(id)) == skep_state::NodeReservations::default()));
 }
 
-/// Ten thousand cases with fixed seeds, split into parts that run in parallel.
-pub(super) fn part(seed: u64) -> ProptestConfig {
-    let rng_seed = proptest::test_runner::RngSeed::Fixed(seed);
-    ProptestConfig { rng_seed, failure_persistence: None, ..ProptestConfig::with_cases(2_500) }
+/// Returns the settings for a quarter of ten thousand cases. Each part has its own seed, counted from that of the environment.
+pub(super) fn part(number: u64) -> ProptestConfig {
+    let config = ProptestConfig::with_cases(2_500);
+    let first = if let RngSeed::Fixed(seed) = config.rng_seed { seed } else { 1 };
+    ProptestConfig { rng_seed: RngSeed::Fixed(first.wrapping_add(number - 1)), failure_persistence: None, ..config }
 }
 
-proptest! {
-    #![proptest_config(part(1))]
-    #[test]
-    fn random_events_keep_invariants_part_one(dice in any::<[u8; 8]>(), events in events()) { anything(&dice, events); }
+/// Runs a part. The macro `proptest!` would give all of them the seed of the environment, and so the same cases.
+fn run_part(number: u64) {
+    let result = TestRunner::new(part(number)).run(&(any::<[u8; 8]>(), events()), |(dice, events)| {
+        anything(&dice, events);
+        Ok(())
+    });
+    result.unwrap();
 }
 
-proptest! {
-    #![proptest_config(part(2))]
-    #[test]
-    fn random_events_keep_invariants_part_two(dice in any::<[u8; 8]>(), events in events()) { anything(&dice, events); }
+#[test]
+fn random_events_keep_invariants_part_one() {
+    run_part(1);
 }
 
-proptest! {
-    #![proptest_config(part(3))]
-    #[test]
-    fn random_events_keep_invariants_part_three(dice in any::<[u8; 8]>(), events in events()) { anything(&dice, events); }
+#[test]
+fn random_events_keep_invariants_part_two() {
+    run_part(2);
 }
 
-proptest! {
-    #![proptest_config(part(4))]
-    #[test]
-    fn random_events_keep_invariants_part_four(dice in any::<[u8; 8]>(), events in events()) { anything(&dice, events); }
+#[test]
+fn random_events_keep_invariants_part_three() {
+    run_part(3);
+}
+
+#[test]
+fn random_events_keep_invariants_part_four() {
+    run_part(4);
 }
 
 proptest! {
@@ -229,4 +236,13 @@ fn placed_task_extends_time_of_waiting_tasks() {
 #[test]
 fn old_task_stops_once_new_one_runs() {
     anything(&[3, 205, 28, 35, 41, 92, 6, 8], vec![(1, 1, 1), (79, 15, 1), (9, 41, 1), (19, 43, 1), (186, 0, 1)]);
+}
+
+/// A scale-down keeps a replica that shares its node's volume with one that is removed.
+#[test]
+fn kept_replica_runs_beside_a_removed_one() {
+    anything(
+        &[83, 0, 0, 90, 1, 0, 0, 80],
+        vec![(245, 181, 1), (89, 5, 1), (57, 41, 1), (126, 13, 1), (19, 13, 1), (17, 169, 1)],
+    );
 }
