@@ -53,6 +53,9 @@ pub struct AgentConfig {
     pub clock: Arc<dyn Clock>,
     /// Initial managers as `ip:port`. Managers learned earlier are stored on disk.
     pub managers: Vec<(NodeId, String)>,
+    /// The manager of this host as `ip:port`. It is always tried, because the leader's list may still have its former address, and the
+    /// next list only arrives through a session.
+    pub own_manager: Option<String>,
     /// Address of this host's data path, as advertised to other nodes.
     pub addr: Option<Ipv4Addr>,
     /// Expected pace of the swarm. If a manager names another one, the agent replaces its connection.
@@ -122,8 +125,11 @@ impl AgentState {
     /// Returns the managers in the order in which this node contacts them.
     pub(crate) fn preferred_managers(&self) -> Vec<(NodeId, String)> {
         let mut all = choice::order(self.config.node, self.managers(), &self.advice.borrow().observers);
-        let introduced = lock(&self.introduced).clone().filter(|addr| all.iter().all(|(_, known)| known != addr));
-        all.extend(introduced.map(|addr| (NodeId::default(), addr)));
+        for addr in self.config.own_manager.clone().into_iter().chain(lock(&self.introduced).clone()) {
+            if all.iter().all(|(_, known)| *known != addr) {
+                all.push((NodeId::default(), addr));
+            }
+        }
         all
     }
 
@@ -206,6 +212,7 @@ impl Agent {
         let files = AgentFiles::new(config.memory.clone());
         let mut managers: Vec<(NodeId, String)> = files.named(MANAGERS).unwrap_or_default();
         managers.extend(config.managers.iter().cloned());
+        managers.extend(config.own_manager.clone().map(|addr| (config.node, addr)));
         let (events, rx) = mpsc::channel(EVENTS);
         let (managers_to_save, changed_managers) = watch::channel(Vec::new());
         tokio::spawn(save_managers(files.clone(), changed_managers));

@@ -202,9 +202,6 @@ pub(crate) async fn start_agent(
     disk: &NodeRecord,
     tls: &Tls,
 ) -> Result<(Agent, mpsc::Receiver<AgentEvent>), ControlError> {
-    let own = (disk.role == skep_types::spec::Role::Manager).then(|| disk.advertise.clone());
-    let mut managers = disk.managers.clone();
-    managers.extend(own.clone().map(|addr| (disk.node, addr)));
     let advertised = hostport::split(&disk.advertise).0.parse().ok();
     let translated = disk.data_path.into_iter().chain(advertised).filter(|addr| !is_own(*addr));
     // Another machine may have got an address that this host has lost.
@@ -217,7 +214,8 @@ pub(crate) async fn start_agent(
         memory: Arc::new(memory),
         uplink: Arc::new(HostUplink { remote: TlsUplink(tls.clone()), local: Arc::clone(&shared.local) }),
         clock: Arc::new(SystemClock),
-        managers,
+        managers: disk.managers.clone(),
+        own_manager: (disk.role == skep_types::spec::Role::Manager).then(|| disk.advertise.clone()),
         addr: disk.data_path,
         pace: disk.pace,
         availability: disk.availability,
@@ -228,12 +226,7 @@ pub(crate) async fn start_agent(
             underlay: shared.underlay.clone(),
         },
     };
-    let (agent, events) = Agent::start(config).await;
-    if let Some(addr) = own {
-        // The leader's list may still have a former address, and the agent gets the next list only through a session.
-        agent.add_manager(addr);
-    }
-    Ok((agent, events))
+    Ok(Agent::start(config).await)
 }
 
 #[cfg(test)]

@@ -294,12 +294,9 @@ impl Host {
     async fn start_agent(&self, world: &Arc<World>) {
         let Some(outlet) = self.outlet(world) else { return };
         let incarnation = outlet.incarnation;
-        let mut managers = self.lock().managers.clone();
+        let managers = self.lock().managers.clone();
         let Some(who) = self.identity() else { return };
         let node = who.node;
-        if who.role == Role::Manager {
-            managers.push((node, self.addr.clone()));
-        }
         let underlay = || Arc::new(SimUnderlay { world: world.clone(), host: self.index, answered: Mutex::default() }) as _;
         let config = AgentConfig {
             host: skep_agent::HostFacts { underlay: world.net.has_probes().then(underlay), ..Default::default() },
@@ -308,6 +305,7 @@ impl Host {
             uplink: Arc::new(outlet),
             clock: self.clock.clone(),
             managers,
+            own_manager: (who.role == Role::Manager).then(|| self.addr.clone()),
             addr: Some([10, 0, 0, u8::try_from(self.index + 1).unwrap_or(255)].into()),
             availability: Availability::Active,
             executor: Arc::new(self.executor.clone()),

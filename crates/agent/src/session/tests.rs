@@ -47,16 +47,22 @@ impl Manager {
     }
 }
 
+/// An address at which no manager answers.
+const GONE: &str = "gone";
+
 struct Connection(Arc<Manager>);
 
 #[async_trait]
 impl Uplink for Connection {
     async fn session(
         &self,
-        _: &str,
+        addr: &str,
         mut outgoing: mpsc::Receiver<AgentMessage>,
         _: Duration,
     ) -> Result<SessionStream, WireError> {
+        if addr == GONE {
+            return Err(WireError::Connect { addr: addr.to_owned(), cause: "no route to host".into() });
+        }
         let (tx, rx) = mpsc::channel(OUT);
         let manager = self.0.clone();
         manager.agent.send_replace(Some(tx.clone()));
@@ -212,7 +218,8 @@ async fn start(manager: &Arc<Manager>, host: &Arc<SlowHost>, written: &watch::Se
         memory: Arc::new(SlowDisk { manager: manager.clone(), written: written.clone() }),
         uplink: Arc::new(Connection(manager.clone())),
         clock: Arc::new(SystemClock),
-        managers: vec![(NodeId(1), "m".to_owned())],
+        managers: Vec::new(),
+        own_manager: Some("m".to_owned()),
         addr: None,
         availability: Availability::Active,
         executor: host.clone(),
@@ -234,6 +241,18 @@ async fn slow_executor_does_not_delay_heartbeats() {
     assert!(longest <= HEARTBEAT.mul_f64(1.0 + 2.0 * JITTER), "a heartbeat was {longest:?} late");
     assert!(heartbeats.len() > 100, "{} heartbeats", heartbeats.len());
     drop(agent);
+}
+
+#[tokio::test(start_paused = true)]
+async fn own_manager_is_tried_when_the_list_and_the_operator_name_other_addresses() {
+    let manager = Manager::new(HEARTBEAT, vec![(NodeId(1), GONE.to_owned())]);
+    let agent = start(&manager, &SlowHost::new(Duration::ZERO), &watch::channel(BTreeMap::new()).0).await;
+    manager.heartbeats.subscribe().wait_for(|all| all.len() == 2).await.unwrap();
+    assert_eq!(agent.managers(), manager.managers);
+    agent.add_manager(GONE.to_owned());
+    let mut sessions = manager.agent.subscribe();
+    agent.reconnect();
+    tokio::time::timeout(Duration::from_secs(600), sessions.changed()).await.expect("no new session").unwrap();
 }
 
 #[tokio::test(start_paused = true)]

@@ -94,6 +94,7 @@ pub(crate) async fn start(
         uplink: Arc::new(CountedUplink { network, identity, addr, tls: tls.map(TlsUplink) }),
         clock: Arc::new(SystemClock),
         managers,
+        own_manager: None,
         addr: Some(addr),
         pace,
         availability: Availability::Active,
