@@ -207,7 +207,7 @@ pub(crate) async fn finish(
         // A worker has joined when a manager accepts its session.
         let _ = connected.wait_for(|c| *c).await;
     }
-    watch::agent(shared, events);
+    watch::agent(shared, &agent, events);
     if let Some(m) = &manager {
         watch::manager(shared, &m.manager);
     }

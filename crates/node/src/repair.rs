@@ -95,7 +95,7 @@ async fn alone(shared: &Arc<NodeContext>, r: InitRequest, old: NodeRecord, keys:
     }
     watch::manager(shared, &part.manager);
     let (agent, events) = start_agent(shared, &disk, &tls).await?;
-    watch::agent(shared, events);
+    watch::agent(shared, &agent, events);
     let _peers = PeerServer::open(shared, &agent, &tls);
     Ok(RunningNode { disk, keys, tls, agent, manager: Some(part), _peers })
 }

@@ -209,8 +209,8 @@ async fn resume_in(
     let _peers = PeerServer::open(shared, &agent, &tls);
     let running = RunningNode { disk, keys, tls, agent, manager, _peers };
     shared.show(&running, "");
+    watch::agent(shared, &running.agent, events);
     *slot = Some(running);
-    watch::agent(shared, events);
     Ok(())
 }
 

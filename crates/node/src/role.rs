@@ -149,9 +149,7 @@ pub(crate) async fn renew_at(shared: &Arc<NodeContext>, manager: Option<&str>) -
 }
 
 /// Trusts another root certificate for new connections.
-pub(crate) async fn trust(shared: &Arc<NodeContext>, pem: String) -> Result<(), ControlError> {
-    let mut slot = shared.running.lock().await;
-    let Some(r) = slot.as_mut() else { return Ok(()) };
+pub(crate) fn trust(shared: &Arc<NodeContext>, r: &mut RunningNode, pem: String) -> Result<(), ControlError> {
     let keys = r.keys.with_root(pem);
     use_keys(shared, r, keys)
 }

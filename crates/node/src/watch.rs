@@ -4,7 +4,7 @@ use std::mem::discriminant;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use skep_agent::AgentEvent;
+use skep_agent::{Agent, AgentEvent};
 use skep_manager::Manager;
 use skep_types::control::{ControlError, LocalState};
 use tokio::sync::mpsc;
@@ -56,6 +56,19 @@ impl Renewal {
     }
 }
 
+/// Identifies the agent that has sent an event, without keeping it alive.
+struct Source(tokio::sync::watch::Receiver<bool>);
+
+impl Source {
+    fn of(agent: &Agent) -> Self {
+        Self(agent.connected())
+    }
+
+    fn is(&self, agent: &Agent) -> bool {
+        self.0.same_channel(&agent.connected())
+    }
+}
+
 /// Handles events of this host's manager until it stops.
 pub(crate) fn manager(shared: &Arc<NodeContext>, manager: &Arc<Manager>) {
     lock::follow(shared, manager);
@@ -64,8 +77,9 @@ pub(crate) fn manager(shared: &Arc<NodeContext>, manager: &Arc<Manager>) {
 }
 
 /// Handles the agent's events until the agent stops.
-pub(crate) fn agent(shared: &Arc<NodeContext>, mut events: mpsc::Receiver<AgentEvent>) {
+pub(crate) fn agent(shared: &Arc<NodeContext>, agent: &Agent, mut events: mpsc::Receiver<AgentEvent>) {
     let weak = Arc::downgrade(shared);
+    let source = Source::of(agent);
     tokio::spawn(async move {
         let mut renewal = Renewal::default();
         let mut pause = LEAST;
@@ -90,7 +104,7 @@ pub(crate) fn agent(shared: &Arc<NodeContext>, mut events: mpsc::Receiver<AgentE
                 }
             }
             for event in std::mem::take(&mut open) {
-                if let Err(error) = take(&shared, event.clone()).await {
+                if let Err(error) = take(&shared, &source, event.clone()).await {
                     tracing::warn!(%error, "swarm: cannot apply a change of the managers, retrying");
                     open.push(event);
                 }
@@ -120,20 +134,24 @@ async fn show_expiry(shared: &Arc<NodeContext>) {
     }
 }
 
-async fn take(shared: &Arc<NodeContext>, event: AgentEvent) -> Result<(), ControlError> {
+async fn take(shared: &Arc<NodeContext>, source: &Source, event: AgentEvent) -> Result<(), ControlError> {
+    let mut slot = shared.running.lock().await;
+    // The agent may have been replaced while its event waited. The managers tell the new one what still holds.
+    let Some(r) = slot.as_mut().filter(|r| source.is(&r.agent)) else { return Ok(()) };
     match event {
-        AgentEvent::RoleChanged(_) => role::change(shared).await,
-        AgentEvent::Roots(pem) => role::trust(shared, pem).await?,
+        AgentEvent::RoleChanged(_) => {
+            drop(slot);
+            role::change(shared).await;
+        }
+        AgentEvent::Roots(pem) => role::trust(shared, r, pem)?,
         AgentEvent::Managers(_) => {
-            let mut slot = shared.running.lock().await;
-            if let Some(r) = slot.as_mut() {
-                // The event may be from an agent that was replaced while it waited for the lock.
-                r.disk.managers = r.agent.managers();
-                shared.set_view(|v| v.managers.clone_from(&r.disk.managers));
-                shared.files.save(&r.disk).map_err(|e| internal("write swarm state", e))?;
-            }
+            // The event for a later list may have been dropped.
+            r.disk.managers = r.agent.managers();
+            shared.set_view(|v| v.managers.clone_from(&r.disk.managers));
+            shared.files.save(&r.disk).map_err(|e| internal("write swarm state", e))?;
         }
         AgentEvent::Removed => {
+            drop(slot);
             tracing::warn!("swarm: this node was removed from the swarm");
             shared.set_view(|v| {
                 v.state = LocalState::Error;
@@ -142,7 +160,10 @@ async fn take(shared: &Arc<NodeContext>, event: AgentEvent) -> Result<(), Contro
             // The managers have rescheduled its tasks and do not request their removal.
             leave::clean_host(shared).await?;
         }
-        AgentEvent::Duplicate(original) => crate::identity::refuse(shared, &original).await?,
+        AgentEvent::Duplicate(original) => {
+            drop(slot);
+            crate::identity::refuse(shared, &original).await?;
+        }
         AgentEvent::Renew => {}
     }
     Ok(())
@@ -159,17 +180,31 @@ mod tests {
     use std::time::{Duration, Instant};
 
     use super::testbed::{Machine, allow_slow_restarts, create, nodes, spread, three, web};
-    use super::{AgentEvent, take};
+    use super::{AgentEvent, Source, take};
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn late_list_of_a_former_agent_does_not_replace_the_managers() {
+    async fn late_events_of_a_former_agent_change_nothing() {
         let a = Machine::new("a").await;
+        let other = Machine::new("b").await;
         a.init().await;
+        other.init().await;
+        let shared = &a.node.shared;
+        let root = async |machine: &Machine| machine.node.shared.running.lock().await.as_ref().unwrap().keys.root().to_owned();
         let managers = a.node.info().managers;
-        let former = vec![(managers[0].0, "127.0.0.9:2377".to_owned())];
-        take(&a.node.shared, AgentEvent::Managers(former)).await.unwrap();
+        let trusted = root(&a).await;
+        let former = Source::of(&other.node.shared.running.lock().await.as_ref().unwrap().agent);
+        let events = [
+            AgentEvent::Managers(vec![(managers[0].0, "127.0.0.9:2377".to_owned())]),
+            AgentEvent::Roots(trusted.clone() + &root(&other).await),
+            AgentEvent::Removed,
+            AgentEvent::Duplicate("b".to_owned()),
+        ];
+        for event in events {
+            take(shared, &former, event).await.unwrap();
+        }
+        assert_eq!((a.node.info().error, root(&a).await), (String::new(), trusted));
         assert_eq!(a.node.info().managers, managers);
-        assert_eq!(a.node.shared.files.load().unwrap().unwrap().managers, managers);
+        assert_eq!(shared.files.load().unwrap().unwrap().managers, managers);
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
