@@ -303,10 +303,14 @@ mod tests {
     }
 
     #[test]
-    fn reverse_query_needs_an_exact_address_and_has_the_same_limit() {
-        let mut table = table(1);
-        let got = answer(&query("b._dns-sd._udp.1.0.0.10.in-addr.arpa", TYPE::PTR), &table, true, 0);
+    fn reverse_query_needs_an_exact_address() {
+        let got = answer(&query("b._dns-sd._udp.1.0.0.10.in-addr.arpa", TYPE::PTR), &table(1), true, 0);
         assert_eq!(reply(&got).rcode(), RCODE::NameError);
+    }
+
+    #[test]
+    fn long_reverse_response_is_truncated() {
+        let mut table = table(1);
         table.networks[0].reverse.insert(Ipv4Addr::new(10, 0, 0, 1).into(), ["container"; 60].join("."));
         let got = answer(&query("1.0.0.10.in-addr.arpa", TYPE::PTR), &table, true, 0);
         assert!(reply(&got).has_flags(PacketFlag::TRUNCATION) && reply(&got).answers.is_empty());
