@@ -362,7 +362,6 @@ mod tests {
     proptest::proptest! {
         #![proptest_config(proptest::prelude::ProptestConfig {
             failure_persistence: None,
-            rng_seed: proptest::test_runner::RngSeed::Fixed(7),
             ..Default::default()
         })]
 

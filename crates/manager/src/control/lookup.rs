@@ -95,7 +95,6 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
     use proptest::prelude::*;
-    use proptest::test_runner::RngSeed;
     use skep_state::{Op, Transaction};
     use skep_types::file::FileSpec;
     use skep_types::object::{Meta, TaskState};
@@ -140,7 +139,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::with_cases(64) })]
+        #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(64) })]
         #[test]
         fn tasks_are_found_as_by_comparing_all_texts(
             tasks in prop::collection::vec((any::<u128>(), 0..3_u64, 0..3_u128, any::<[bool; 2]>()), 1..16),

@@ -168,7 +168,7 @@ fn reference(fields: &Fields, zone: &[OffsetChange], from: i64, minutes: i64) ->
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), cases: 200, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(200))]
 
     /// Zones that change up to twice a day, forwards and backwards.
     #[test]

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::random::{events, happen, part, spec};
+use super::random::{events, happen, spec};
 use super::*;
 use crate::placement::FEW_NODES;
 
@@ -109,7 +109,7 @@ const CONSTRAINTS: [&str; 10] = [
 ];
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 200, ..part(5) })]
+    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(200) })]
 
     /// After each event, [`Testbed::plan`] checks that a complete plan places no further task.
     #[test]
