@@ -43,6 +43,8 @@ pub(crate) struct Draft<'a> {
     cursors: BTreeMap<NetworkId, Ipv4Addr>,
     /// Services that may have tasks to move away from nodes drained with `skep.drain=update`.
     pub(crate) moving: BTreeSet<ServiceId>,
+    /// Planned slots in which several tasks should be running.
+    pub(crate) overlapping: BTreeSet<(ServiceId, SlotKey)>,
     /// Nodes drained with `skep.drain=update`; computed on first use.
     drained_in_order: Option<Vec<NodeId>>,
 }
@@ -64,6 +66,7 @@ impl<'a> Draft<'a> {
             rest: Dirty::default(),
             cursors: BTreeMap::new(),
             moving: BTreeSet::new(),
+            overlapping: BTreeSet::new(),
             drained_in_order: None,
         }
     }

@@ -231,8 +231,9 @@ fn plan_slot(draft: &mut Draft<'_>, id: ServiceId, key: SlotKey) {
             }
             maintain_slot(draft, &service, key, &before);
             let s = slot::read_slot(&draft.tables, id, key);
-            if !s.tasks.is_empty() && !replicated::is_filled(draft, &service, &s) {
-                // Other slots may already provide enough replicas: count them in the next pass.
+            // Other slots may already provide enough replicas: count them in the next pass. When a slot has lost its last task, the
+            // record of a volume may also pass to a remaining replica.
+            if (!s.tasks.is_empty() || volume::has_volumes(&service)) && !replicated::is_filled(draft, &service, &s) {
                 draft.rest.services.insert(id);
             }
         }
@@ -265,6 +266,9 @@ fn maintain_slot(draft: &mut Draft<'_>, service: &Service, key: SlotKey, slot: &
     }
     restart::release(draft, service, key);
     drain::note(draft, service, slot);
+    if slot.desired_tasks().nth(1).is_some() {
+        draft.overlapping.insert((service.id, key));
+    }
     reaper::run(draft, service.id, key);
 }
 

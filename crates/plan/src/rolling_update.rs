@@ -240,10 +240,18 @@ fn start(draft: &mut Draft<'_>, service: &Service) {
 /// Returns up to `max` slots to work on, and whether there are more. Each slot is represented by an old task and a
 /// flag: true if a new task is already running there. Slots whose new task is still starting are skipped, because it
 /// may wait for a node for a long time and must not hold up the others. The order is stable, so that slots with a
-/// running new task are found again first.
+/// running new task are found again first. A slot that a drain or a rebalancing had moved to the front loses that place, so the planned
+/// slots with a running new task are added.
 fn next_slots(draft: &Draft<'_>, service: &Service, old_tasks: &OldTasks, max: usize) -> (Vec<(Arc<Task>, bool)>, bool) {
     let stays = |t: &Arc<Task>| !t.status.state.is_terminal() || restart::held_until(draft, service, t).is_some();
-    let (mut found, mut seen, mut more) = (Vec::new(), BTreeSet::new(), false);
+    let is_old = |t: &&Arc<Task>| t.is_desired() && t.revision != service.revision;
+    let planned = draft.overlapping.range((service.id, SlotKey(0))..=(service.id, SlotKey(u128::MAX)));
+    let renewed = planned.filter(|(id, key)| is_renewed(&draft.tables, *id, service.revision, *key));
+    let replaced = renewed.filter_map(|(id, key)| draft.tables.tasks_of_slot(*id, *key).find(is_old));
+    let mut found: Vec<_> = replaced.map(|t| (t.clone(), true)).collect();
+    let mut seen: BTreeSet<SlotKey> = found.iter().map(|(t, _)| t.slot_key()).collect();
+    let max = max.saturating_add(found.len());
+    let mut more = false;
     for t in old_tasks.all(&draft.tables) {
         let key = t.slot_key();
         let new_tasks = draft

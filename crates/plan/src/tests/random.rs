@@ -133,16 +133,13 @@ fn anything(dice: &[u8; 8], events: Vec<(u8, u8, u128)>) {
     assert!((1..=4).all(|id| w.store.load(NodeId(id)) == skep_state::NodeReservations::default()));
 }
 
-/// Returns the settings for a quarter of ten thousand cases. Each part has its own seed, counted from that of the environment.
-pub(super) fn part(number: u64) -> ProptestConfig {
+/// Runs a quarter of ten thousand cases. The macro `proptest!` would give each part the seed of the environment, and so the same cases.
+fn run_part(number: u64) {
     let config = ProptestConfig::with_cases(2_500);
     let first = if let RngSeed::Fixed(seed) = config.rng_seed { seed } else { 1 };
-    ProptestConfig { rng_seed: RngSeed::Fixed(first.wrapping_add(number - 1)), failure_persistence: None, ..config }
-}
-
-/// Runs a part. The macro `proptest!` would give all of them the seed of the environment, and so the same cases.
-fn run_part(number: u64) {
-    let result = TestRunner::new(part(number)).run(&(any::<[u8; 8]>(), events()), |(dice, events)| {
+    let rng_seed = RngSeed::Fixed(first.wrapping_add(number - 1));
+    let mut runner = TestRunner::new(ProptestConfig { rng_seed, failure_persistence: None, ..config });
+    let result = runner.run(&(any::<[u8; 8]>(), events()), |(dice, events)| {
         anything(&dice, events);
         Ok(())
     });
@@ -245,4 +242,29 @@ fn kept_replica_runs_beside_a_removed_one() {
         &[83, 0, 0, 90, 1, 0, 0, 80],
         vec![(245, 181, 1), (89, 5, 1), (57, 41, 1), (126, 13, 1), (19, 13, 1), (17, 169, 1)],
     );
+}
+
+/// The first replica is placed on a node that is down, so only the second one leaves files.
+#[test]
+fn further_replica_keeps_its_home_beside_a_first_one_that_never_ran() {
+    let mut w = Testbed::new(4);
+    w.service(0, spec(&[67, 163, 0, 0, 0, 123, 0, 64]));
+    w.plan();
+    for event in [(12, 0, 1), (245, 134, 1), (137, 60, 1), (54, 0, 1)] {
+        happen(&mut w, event);
+    }
+    w.pass(600);
+    assert_eq!(w.store.volume("data").map(|record| record.holder), Some(NodeId(1)));
+    assert_eq!(w.store.service(S).unwrap().volume_nodes, [(2, NodeId(2))]);
+}
+
+#[test]
+fn record_passes_to_the_kept_replica_when_the_removed_ones_are_deleted() {
+    anything(&[155, 82, 0, 2, 1, 159, 0, 64], vec![(41, 5, 1), (159, 233, 1), (209, 157, 1)]);
+}
+
+/// The update begins with the last slot, because the replacement for its drained node is still starting.
+#[test]
+fn old_task_on_a_drained_node_stops_once_the_new_one_runs() {
+    anything(&[3, 0, 60, 28, 57, 128, 37, 152], vec![(29, 101, 1), (9, 40, 1), (171, 185, 1), (181, 69, 1), (90, 0, 1)]);
 }

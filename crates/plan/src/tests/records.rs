@@ -5,6 +5,7 @@ mod groups;
 mod returned;
 mod room;
 mod split;
+mod stopped;
 mod together;
 
 use skep_options::standby::COPIES;

@@ -3,9 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use skep_state::Store;
+use skep_types::NodeId;
 use skep_types::object::{Service, SlotKey, Task};
+use skep_types::stamp::ClaimedFiles;
 
-use super::locate::{Location, search};
+use super::locate::{Location, has_unrelated_files, search};
 use super::records::{is_displaced, is_live, put, record_at, record_files};
 use super::ties::{names, names_of};
 use crate::draft::Draft;
@@ -27,12 +30,21 @@ pub(crate) fn adopt_stopped(draft: &mut Draft<'_>, service: &Service) {
             {
                 record_files(draft, &name, node);
             }
-            *home = draft.tables.volume(&name).map_or(*home, |record| record.holder);
+            if !has_own_files(&draft.tables, service, (*slot, *home), &name) {
+                *home = draft.tables.volume(&name).map_or(*home, |record| record.holder);
+            }
         }
     }
     if let Some(stored) = draft.tables.service(service.id).filter(|_| homes != service.volume_nodes) {
         draft.put_service(Service { volume_nodes: homes, ..Service::clone(stored) });
     }
+}
+
+/// True if a further replica has left its own files, while the record is that of a first one which was never seen running.
+fn has_own_files(store: &Store, service: &Service, (slot, home): (u64, NodeId), name: &str) -> bool {
+    let is_further = slot > 1 && names(store, service, 1).contains(name);
+    let is_unused = store.volume(name).is_some_and(|record| record.claim.files == ClaimedFiles::Any);
+    is_further && (is_unused || store.node(home).is_some_and(|node| has_unrelated_files(store, node, name)))
 }
 
 /// Follows a failover or a user's choice for which version 0.1.0 has only changed the home of a task.
