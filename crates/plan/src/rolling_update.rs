@@ -337,6 +337,9 @@ impl Update {
     fn replace_tasks(&self, draft: &mut Draft<'_>, service: &Service) {
         let old_tasks = OldTasks::of(&draft.tables, service, true);
         let mut in_flight = self.in_flight(draft, service);
+        let is_refused = |t: &&Arc<Task>| t.node.is_none() && t.status.err.is_some();
+        let refused = draft.tables.desired_tasks(service.id, service.revision, NOT_YET..=NOT_YET).find(is_refused);
+        let refused = refused.map(|t| (service.id, t.slot_key()));
         let limit = match usize::try_from(self.config.parallelism) {
             Ok(0) | Err(_) => usize::MAX,
             Ok(n) => n,
@@ -367,6 +370,8 @@ impl Update {
                 return;
             }
             in_flight += 1;
+            // The new task may take the room for which another one waits. That one then no longer counts as in flight.
+            draft.rest.slots.extend(refused);
             match self.config.order {
                 UpdateOrder::StartFirst => {
                     self.stop_old(draft, service, key, true);

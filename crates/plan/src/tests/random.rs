@@ -268,3 +268,11 @@ fn record_passes_to_the_kept_replica_when_the_removed_ones_are_deleted() {
 fn old_task_on_a_drained_node_stops_once_the_new_one_runs() {
     anything(&[3, 0, 60, 28, 57, 128, 37, 152], vec![(29, 101, 1), (9, 40, 1), (171, 185, 1), (181, 69, 1), (90, 0, 1)]);
 }
+
+#[test]
+fn update_continues_when_it_takes_the_room_of_an_added_replica() {
+    anything(
+        &[67, 61, 11, 42, 1, 2, 30, 12],
+        vec![(127, 1, 1), (127, 189, 1), (151, 0, 1), (234, 141, 1), (187, 27, 1), (61, 150, 1), (31, 31, 1), (89, 11, 1)],
+    );
+}
