@@ -22,7 +22,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinHandle;
 
 use crate::description::Description;
-use crate::driver::{addresses, is_out_of_service};
+use crate::driver::{addresses, is_out_of_service, wait_for_requests};
 use crate::files::{AgentFiles, FileStore};
 use crate::load::{LatestLoads, LatestPorts, LatestServices};
 use crate::plane::Plane;
@@ -308,11 +308,12 @@ impl Agent {
     }
 
     /// Removes this host's tasks from all load balancers because the host is shutting down. Returns when no node sends
-    /// them requests any more, or after at most four seconds. The tasks keep running.
+    /// them requests any more, or after at most six seconds. The tasks keep running.
     #[boxed]
     pub async fn withdraw(&self) {
         let before = self.plane.last_request();
         let mut all = BTreeSet::new();
+        let mut tasks = Vec::new();
         for a in self.inner.files.tasks() {
             let mut status = a.task.status.clone();
             if status.state != TaskState::Running || is_out_of_service(&status) || a.networks.is_empty() {
@@ -322,12 +323,14 @@ impl Agent {
             self.reporter.put(a.task.id, &status);
             self.plane.ended(a.task.id, addresses(&a));
             all.extend(addresses(&a));
+            tasks.push(a.task.id);
         }
         if !all.is_empty() {
             // The managers learn about it from the status report. Without managers, the other nodes are informed
             // directly.
             self.plane.wait_until_drained(before).await;
             self.plane.wait_until_announced(&all).await;
+            wait_for_requests(&*self.inner.config.executor, &tasks).await;
         }
     }
 

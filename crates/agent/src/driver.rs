@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skep_task::{Machine, Outcome, Step};
-use skep_types::NetworkId;
 use skep_types::clock::Clock;
 use skep_types::control::Assignment;
 use skep_types::object::{TaskState, TaskStatus};
+use skep_types::{NetworkId, TaskId};
 use tokio::sync::watch;
 
 use crate::files::AgentFiles;
@@ -24,6 +24,8 @@ use crate::{ContainerEvent, ExecError, Executor, Started};
 
 /// Delay before a failed step is repeated.
 const RETRY: Duration = Duration::from_secs(1);
+/// Max time for connected clients to send their requests. Some never do. Docker waits this long before each stop.
+const REQUESTS: Duration = Duration::from_secs(2);
 /// Default time between the stop signal and SIGKILL.
 pub const GRACE: Duration = Duration::from_secs(10);
 
@@ -58,6 +60,17 @@ pub(crate) fn addresses(a: &Assignment) -> BTreeSet<(NetworkId, Ipv4Addr)> {
 /// True if the task no longer accepts requests: it has ended or its health check has failed.
 pub(crate) fn is_out_of_service(status: &TaskStatus) -> bool {
     status.state.is_terminal() || status.draining
+}
+
+/// Waits for the last requests to tasks that have left the load balancers.
+pub(crate) async fn wait_for_requests(executor: &dyn Executor, tasks: &[TaskId]) {
+    let all = async {
+        for task in tasks {
+            executor.wait_for_requests(*task).await;
+        }
+    };
+    // At the limit, the tasks stop anyway.
+    let _ = tokio::time::timeout(REQUESTS, all).await;
 }
 
 /// True if the next state follows without any work. The current one is then neither stored nor reported.
@@ -137,6 +150,7 @@ impl Driver {
             if is_reachable {
                 // The managers announced the change to all nodes before they requested the stop.
                 self.plane.wait_until_drained(0).await;
+                wait_for_requests(&*executor, &[id]).await;
             }
             // A new desired state does not interrupt this step: it can only be removal, which follows the stop anyway.
             return Some(match self.stop().await {

@@ -196,6 +196,9 @@ pub trait Executor: Send + Sync + 'static {
     /// Returns [`ExecError`] on failure. The agent retries.
     async fn shutdown(&self, task: TaskId, grace: Duration) -> Result<(), ExecError>;
 
+    /// Waits until the clients that have connected to a task have sent their requests. The caller limits the time.
+    async fn wait_for_requests(&self, _task: TaskId) {}
+
     /// Runs the commands that precede the stop signal of a running task, for at most `limit`. A failure does not prevent the stop.
     async fn before_stop(&self, _assignment: &Assignment, _limit: Duration) {}
 

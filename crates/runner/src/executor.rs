@@ -502,6 +502,12 @@ impl Executor for TaskRunner {
         std::future::pending::<()>().await;
     }
 
+    async fn wait_for_requests(&self, task: TaskId) {
+        if let Some(info) = self.find(task).filter(|info| info.state == ContainerState::Running) {
+            crate::arriving::wait(info.pid).await;
+        }
+    }
+
     async fn before_stop(&self, assignment: &Assignment, limit: Duration) {
         hooks::pre_stop(&*self.engine, assignment, limit).await;
     }

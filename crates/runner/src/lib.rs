@@ -10,6 +10,7 @@
 
 #![forbid(unsafe_code)]
 
+mod arriving;
 mod attached;
 mod attachments;
 mod container;

@@ -38,7 +38,7 @@ pub(crate) async fn wait(pid: i32, ports: BTreeSet<u16>, is_server: bool, trial:
 }
 
 /// Returns the kernel's tables of TCP sockets in the network namespace of a process.
-async fn tables(pid: i32) -> String {
+pub(crate) async fn tables(pid: i32) -> String {
     let mut text = String::new();
     for table in ["tcp", "tcp6"] {
         // The file is missing if the process has ended. The caller notices that.

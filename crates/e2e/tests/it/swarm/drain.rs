@@ -1,6 +1,8 @@
 //! Updates, scaling and removal under load: no request may fail while a healthy task exists.
 
 use std::collections::BTreeSet;
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
 
@@ -97,6 +99,28 @@ fn killed_daemons_lose_no_request() {
     println!("{} requests answered, the longest in {:?}", tally.answered, tally.longest);
     assert_eq!(tally.failed, 0, "{tally:#?}");
     assert_eq!(bed.await_running("manager", "ws", 3), before, "a daemon's death touched a task");
+}
+
+/// The request of a distant client follows its connection by a round trip. Another client never sends one.
+#[test]
+fn stopping_task_waits_for_the_request_of_a_connected_client() {
+    needs!();
+    let Some(image) = skep_testkit::images::nginx("1.0") else { return skep_testkit::skip("needs nginx") };
+    let bed = Testbed::swarm(2, 1);
+    bed.load(skep_testkit::images::archive(&image, "ws:1.0"));
+    let _ = bed.d("manager", "service create -d --name ws --constraint node.role==worker -p 80:80 ws:1.0").ok();
+    bed.await_running("manager", "ws", 1);
+    let address = bed.address("manager");
+    wait("the page", || web::get(&address, 80));
+    let [mut distant, _silent] = [(); 2].map(|()| TcpStream::connect((address.as_str(), 80)).unwrap());
+    let _ = bed.d("manager", "service scale -d ws=0").ok();
+    std::thread::sleep(Duration::from_millis(500));
+    distant.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+    distant.write_all(b"GET / HTTP/1.0\r\n\r\n").unwrap();
+    let mut answer = String::new();
+    distant.read_to_string(&mut answer).unwrap();
+    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    wait("the task to stop", || that(bed.processes("worker1").is_empty(), "it runs"));
 }
 
 #[test]
