@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use skep_options::standby::COPIES;
+use skep_types::volume_record::slot_numbers;
 use skep_units::date::{Moment, parse, split};
 
 use crate::scale::clock;
@@ -25,10 +26,19 @@ pub(crate) fn is_requested(service: &Value) -> bool {
     service["Spec"]["Labels"][COPIES].as_str().is_some_and(|copies| copies.trim() == "2")
 }
 
-/// Returns the slots that should have a standby.
-fn slots(service: &Value) -> impl Iterator<Item = u64> {
+/// Returns the number of slots that should have a standby.
+fn wanted(service: &Value) -> u64 {
     let replicas = service["Spec"]["Mode"]["Replicated"]["Replicas"].as_u64().unwrap_or(1);
-    1..=if is_requested(service) { replicas.max(is_asleep(service).into()) } else { 0 }
+    if is_requested(service) { replicas.max(is_asleep(service).into()) } else { 0 }
+}
+
+/// Returns the slots that should have a standby.
+fn slots(service: &Value, running: &[&Value]) -> BTreeSet<u64> {
+    if !is_requested(service) {
+        return BTreeSet::new();
+    }
+    let known = running.iter().copied().chain(rows(service, "Standbys"));
+    slot_numbers(wanted(service), known.filter_map(|row| row["Slot"].as_u64()))
 }
 
 /// True if a standby reports an error.
@@ -108,7 +118,7 @@ pub fn without_standby(services: &[Value], nodes: &[Value]) -> Option<String> {
         let has_kept = is_asleep(service) && rows(service, "Standbys").next().is_some();
         let running = service["ServiceStatus"]["RunningTasks"].as_u64().unwrap_or(0).max(has_kept.into());
         let own = rows(service, "Standbys").filter(|row| is_usable(service, row)).count() as u64;
-        slots(service).any(|slot| own < slot && slot <= running)
+        own < wanted(service).min(running)
             && local_volumes(&service["Spec"]["TaskTemplate"])
                 .iter()
                 .any(|name| by_volume.get(name).is_none_or(|row| !is_usable(service, row)))
@@ -173,7 +183,7 @@ fn failover(task: &str, failover: &Value, nodes: &[Value], names: &Names, now: M
 /// Returns the lines about the standbys of a service. There are none for other services.
 pub(crate) fn lines(service: &Value, running: &[&Value], nodes: &[Value], names: &Names, now: Moment) -> Vec<String> {
     let mut lines = Vec::new();
-    for slot in slots(service) {
+    for slot in slots(service, running) {
         let task = format!("{}.{slot}", text(service, "/Spec/Name"));
         let is_within = |row: &Value, span: Moment| parse(text(row, "/Time")).is_some_and(|time| now - time < span);
         let last = rows(service, "Failovers").rfind(|row| row["Slot"] == slot).filter(|row| is_within(row, RECENT));
@@ -251,6 +261,15 @@ mod tests {
         assert_eq!(later[1], "  db.1 has since moved to node1");
         (service["Spec"]["Mode"]["Replicated"]["Replicas"], service["Scale"]) = (json!(0), json!({"Asleep": true}));
         assert_eq!(lines(&service, &[], &nodes, &names, now)[1], "  db.1 has no standby. It can get one when it runs again");
+    }
+
+    #[test]
+    fn slots_above_the_number_of_replicas_are_described() {
+        let standbys = json!([{"Slot": 1, "Volumes": ["pg1"], "Primary": "a", "Node": "b", "State": "current"}]);
+        let spec = json!({"Name": "db", "Labels": {COPIES: "2"}, "Mode": {"Replicated": {"Replicas": 2}}});
+        let running = [&json!({"Slot": 1}), &json!({"Slot": 3})];
+        let found = lines(&json!({"Spec": spec, "Standbys": standbys}), &running, &[], &Names::new([], &[]), 0);
+        assert!(found.len() == 2 && found[1].starts_with("  db.3 has no standby: "), "{found:?}");
     }
 
     #[test]

@@ -22,7 +22,8 @@ pub(crate) fn run(draft: &mut Draft<'_>, service: &Service, desired: u64) {
     let victims: BTreeSet<SlotKey> = if let Some(of_main) = &of_main {
         filled.keys().filter(|key| !of_main.contains(key)).copied().collect()
     } else if surplus > 0 {
-        victims(&filled, surplus, &volume::holders(&draft.tables, service)).into_iter().collect()
+        let is_numbered = volume::is_numbered(&draft.tables, service);
+        victims(&filled, surplus, &volume::holders(&draft.tables, service), is_numbered).into_iter().collect()
     } else {
         BTreeSet::new()
     };
@@ -71,7 +72,10 @@ pub(crate) fn is_filled(draft: &Draft<'_>, service: &Service, slot: &Slot) -> bo
 /// Selects the slots to remove. Tasks without a node go first, then tasks on the nodes with the most replicas, then
 /// tasks that are not running, then the highest slot numbers. One slot stays on each of the `holders` for as long as possible: the other
 /// replicas have their own files under the name of a volume, which began empty. Apart from that, busy tasks go last.
-fn victims(filled: &BTreeMap<SlotKey, Slot>, count: usize, holders: &BTreeSet<NodeId>) -> Vec<SlotKey> {
+///
+/// If each slot has its own volume (`is_numbered`), nodes and states do not count. A service that is stopped or recovered starts with the
+/// lowest slots again, so a gap would then exchange its files.
+fn victims(filled: &BTreeMap<SlotKey, Slot>, count: usize, holders: &BTreeSet<NodeId>, is_numbered: bool) -> Vec<SlotKey> {
     let best = |s: &Slot| s.desired_tasks().max_by_key(|t| t.status.state == TaskState::Running).cloned();
     let mut order: Vec<(SlotKey, Option<NodeId>, bool)> = filled
         .iter()
@@ -83,10 +87,10 @@ fn victims(filled: &BTreeMap<SlotKey, Slot>, count: usize, holders: &BTreeSet<No
         .collect();
     let is_busy = |key: &SlotKey| filled[key].desired_tasks().any(|task| task.status.is_busy());
     // Count busy tasks, running tasks and low slot numbers first, so that the other replicas on a node are removed first.
-    order.sort_by_cached_key(|(n, _, running)| (!is_busy(n), !running, *n));
+    order.sort_by_cached_key(|(n, _, running)| (!is_busy(n), !running && !is_numbered, *n));
     let mut copies: BTreeMap<NodeId, u64> = BTreeMap::new();
     let mut unused = holders.clone();
-    let mut ranked: Vec<(bool, bool, u64, bool, SlotKey)> = order
+    let mut ranked: Vec<_> = order
         .into_iter()
         .map(|(number, node, running)| {
             let nth = node.map_or(u64::MAX, |n| {
@@ -96,7 +100,7 @@ fn victims(filled: &BTreeMap<SlotKey, Slot>, count: usize, holders: &BTreeSet<No
             });
             let home = || best(&filled[&number])?.home.as_ref().map(|home| home.node);
             let has_files = node.or_else(home).is_some_and(|node| unused.remove(&node));
-            (!has_files, !is_busy(&number), nth, !running, number)
+            (!has_files, !is_busy(&number), (!is_numbered).then_some((nth, !running)), number)
         })
         .collect();
     ranked.sort_unstable();

@@ -1,11 +1,12 @@
 //! Read-only view of the tasks in one slot of a service.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use skep_state::Store;
 use skep_types::ServiceId;
-use skep_types::object::{SlotKey, Task, TaskState};
+use skep_types::object::{Service, SlotKey, Task, TaskState};
+use skep_types::volume_record::slot_numbers;
 
 /// The tasks in one slot, oldest first, without those marked for removal.
 #[derive(Debug, Default)]
@@ -65,4 +66,14 @@ pub(crate) fn read_slots(store: &Store, service: ServiceId) -> BTreeMap<SlotKey,
     }
     let all = out.into_iter().map(|(k, v)| (k, Slot::of(v.into_iter())));
     all.filter(|(_, s)| !s.tasks.is_empty()).collect()
+}
+
+/// Returns the slots of a replicated service that have a task or get one, also with the next client of a sleeping service.
+pub(crate) fn numbers(store: &Store, service: &Service) -> BTreeSet<u64> {
+    let replicas = service.spec.mode.replicas().max(service.is_asleep().into());
+    let (live, ended): (Vec<_>, Vec<_>) =
+        read_slots(store, service.id).into_iter().partition(|(_, slot)| slot.desired_tasks().next().is_some());
+    let missing = usize::try_from(replicas).unwrap_or(usize::MAX).saturating_sub(live.len());
+    let filled = live.iter().chain(ended.iter().take(missing));
+    slot_numbers(replicas, filled.filter_map(|(key, _)| u64::try_from(key.0).ok()))
 }

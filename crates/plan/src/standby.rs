@@ -7,7 +7,7 @@ mod directory;
 mod ends;
 mod step;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,9 +22,9 @@ use skep_types::{MoveId, NodeId, Time, backup};
 
 use crate::constraint::admits;
 use crate::moving::{desired_task, image_order, in_progress, installed, name, slot_volumes};
-use crate::needs_no_update;
 use crate::placement::{can_run, lack_of_room, lasting_refusal, unfit_user};
 use crate::volume::{self, Ties, User, is_returning};
+use crate::{needs_no_update, slot};
 pub use ends::add_ends;
 pub use step::{PrimaryState, StandbyFacts, StandbyVerdict, judge_standby};
 
@@ -288,11 +288,19 @@ fn is_moving(store: &Store, standby: &Standby) -> bool {
     standby.volumes.iter().any(|name| in_progress(store, name).is_some_and(|(_, state)| state.from == standby.primary))
 }
 
+/// Gives the standby of a removed slot to a remaining one with the same volumes, which would otherwise be unprotected until a new copy is
+/// complete.
+fn passed_on(service: &Service, standby: &Standby, slots: &BTreeSet<u64>) -> Standby {
+    let has_same = |slot: &&u64| slot_volumes(service, **slot) == slot_volumes(service, standby.slot);
+    let slot = slots.get(&standby.slot).or_else(|| slots.iter().find(has_same));
+    Standby { slot: slot.copied().unwrap_or(standby.slot), ..standby.clone() }
+}
+
 /// True if a standby is no longer needed, or should be on another node.
 fn is_obsolete(store: &Store, service: &Service, standby: &Standby, now: Time) -> bool {
     let own = slot_volumes(service, standby.slot);
     let is_elsewhere = |name: &String| store.volume(name).is_some_and(|record| record.holder != standby.primary);
-    if (standby.slot > service.spec.mode.replicas() && !sleeps(service, standby.slot))
+    if !slot::numbers(store, service).contains(&standby.slot)
         || own.iter().any(|name| !standby.volumes.contains(name))
         || volume::names(store, service, standby.slot).iter().any(is_elsewhere)
         || holds_any(store, standby.node, &standby.volumes)
@@ -445,7 +453,9 @@ pub fn advance(
     let mut transaction = Transaction::new(now, vec![(ObjectKey::Service(service.id), service.meta.version)], Vec::new());
     let mut next = Service { standbys: Vec::new(), ..service.clone() };
     if let Some(&settings) = store.options(service.id).standby() {
-        for old in service.standbys.iter().filter(|standby| !is_obsolete(store, service, standby, now)) {
+        let slots = slot::numbers(store, service);
+        let all: Vec<Standby> = service.standbys.iter().map(|standby| passed_on(service, standby, &slots)).collect();
+        for old in all.iter().filter(|standby| !is_obsolete(store, service, standby, now)) {
             let report = |node| reports.get(&node).and_then(|all| all.iter().find(|report| report.id == old.id));
             let facts = StandbyFacts {
                 primary: reported_state(store, old, report(old.primary), now),
@@ -484,7 +494,7 @@ pub fn advance(
             next.standbys.push(standby);
         }
         // A slot whose standby has just ended gets the next one with the next decision, which sees the new home of its task.
-        for slot in (1..=service.spec.mode.replicas()).filter(|slot| service.standbys.iter().all(|old| old.slot != *slot)) {
+        for slot in slots.into_iter().filter(|slot| all.iter().all(|old| old.slot != *slot)) {
             let new = begin(store, &next, slot, now, ids);
             next.standbys.extend(new);
         }
@@ -502,7 +512,7 @@ pub(crate) fn problem(store: &Store, service: &Service) -> Option<(Option<Time>,
     if !is_requested(&service.spec.labels) {
         return None;
     }
-    let text = (1..=service.spec.mode.replicas().max(service.is_asleep().into())).find_map(|slot| {
+    let text = slot::numbers(store, service).into_iter().find_map(|slot| {
         let own = service.standbys.iter().find(|standby| standby.slot == slot);
         let Some(standby) = own.or_else(|| shared(store, service, slot)) else {
             let task = desired_task(store, service, slot).filter(|task| task.status.state == TaskState::Running)?;

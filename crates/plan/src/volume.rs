@@ -26,7 +26,7 @@ use skep_types::volume_record::MAX_SLOT;
 use skep_types::{NodeId, Time};
 
 use crate::draft::Draft;
-use crate::moving;
+use crate::{group, moving};
 pub(crate) use locate::{Location, has_intact, has_unrelated_files, locate};
 pub use locate::{has_files, is_disputed, is_missing};
 pub(crate) use migrations::adopt_stopped;
@@ -35,7 +35,7 @@ pub use records::record_at;
 pub(crate) use records::{adopt, claim, disputed_by, follow_reports, forget_left, record_found};
 pub(crate) use returned::follow_return;
 pub use ties::{Ties, User, names, needed_on, tied, users};
-pub(crate) use ties::{is_held, names_of, wait, with_group};
+pub(crate) use ties::{is_held, names_of, slots, wait, with_group};
 
 pub(crate) fn has_volumes(service: &Service) -> bool {
     on_node(&service.spec.task.container).next().is_some()
@@ -50,6 +50,12 @@ pub(crate) fn waits(service: &Service) -> bool {
 pub(crate) fn holders(store: &Store, service: &Service) -> BTreeSet<NodeId> {
     let records = on_node(&service.spec.task.container).filter_map(|name| store.volume(name));
     records.filter(|record| !record.apart.contains(&service.id)).map(|record| record.holder).collect()
+}
+
+/// True if each slot has its own volume, in a service or in another one of its group.
+pub(crate) fn is_numbered(store: &Store, service: &Service) -> bool {
+    let differ = |one: &Service| moving::slot_volumes(one, 1) != moving::slot_volumes(one, 2);
+    differ(service) || group::partners(store, service).into_iter().any(|other| differ(other))
 }
 
 /// Whether an operator has drained the node for a short time.

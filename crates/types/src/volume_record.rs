@@ -143,6 +143,19 @@ pub enum Remedy {
     },
 }
 
+/// Returns the slots of a service with `replicas` tasks: those that are `filled`, and the lowest free ones for the missing tasks. They need
+/// not be `1..=replicas`, because scaling down can leave gaps.
+#[must_use]
+pub fn slot_numbers(replicas: u64, filled: impl IntoIterator<Item = u64>) -> BTreeSet<u64> {
+    let mut slots: BTreeSet<u64> = filled.into_iter().collect();
+    for free in 1..=replicas {
+        if (slots.len() as u64) < replicas {
+            slots.insert(free);
+        }
+    }
+    slots
+}
+
 /// Returns the name of a volume for a slot. `place` stands for all values that depend on the node or the task.
 #[must_use]
 pub fn slot_name(spec: &ServiceSpec, service_id: &str, name: &str, slot: u64, place: &str) -> Option<String> {

@@ -1,7 +1,6 @@
 //! `GET /skep/v1/swarm/failures`: what the swarm would lose if one of its nodes failed. Nothing is written.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::State;
@@ -41,9 +40,10 @@ pub(crate) async fn failures(State(app): State<ApiState>) -> Handled {
     let has_routers = all.iter().any(|view| view.node.underlay.is_behind_router);
     let relay = if has_routers { app.cluster.status().await?.tunnel.relay.map(|id| id.to_string()) } else { None };
     let entry = sole_entry(&app).await;
+    let tasks = swarm_volumes::numbered_tasks(&app, &found).await?;
     let describe = move || {
         let services: Vec<Value> =
-            found.iter().map(|service| services::shown(&standby_json::with_shared(service, &found), &[], false)).collect();
+            found.iter().map(|service| services::shown(&standby_json::with_shared(service, &[], &found), &[], false)).collect();
         let templates = forecast::templates(&services);
         let mut forecasts = BTreeMap::new();
         for (view, effects) in ready.iter().zip(&effects) {
@@ -52,7 +52,8 @@ pub(crate) async fn failures(State(app): State<ApiState>) -> Handled {
             forecasts.insert(view.node.id.to_string(), shown);
         }
         let nodes: Vec<Value> = all.iter().map(nodes::with_status).collect();
-        let volumes = idle_volumes(&ready, &found, &skep_explain::volumes_with_standby(&services, &nodes));
+        let volumes =
+            idle_volumes(&ready, &swarm_volumes::users(&found, &tasks), &skep_explain::volumes_with_standby(&services, &nodes));
         let losses = skep_explain::failures(&nodes, &services, &forecasts, &SoleNodes { images, relay, entry, volumes });
         Failures { nodes: losses, unchecked }
     };
@@ -73,8 +74,11 @@ async fn sole_images(app: &ApiState, pins: &[(ServiceId, &str)]) -> BTreeMap<Str
 }
 
 /// Returns the volumes that the forecast of a failure does not see, because no task would be affected.
-fn idle_volumes(nodes: &[NodeView], services: &[Arc<Service>], with_standby: &BTreeSet<&str>) -> BTreeMap<String, Vec<String>> {
-    let users = swarm_volumes::users(services);
+fn idle_volumes(
+    nodes: &[NodeView],
+    users: &BTreeMap<String, Vec<&Service>>,
+    with_standby: &BTreeSet<&str>,
+) -> BTreeMap<String, Vec<String>> {
     let is_idle = |node: &Node, name: &String| {
         let is_covered = |user: &&Service| {
             let has_task = user.spec.mode.replicas() > 0 && node.spec.availability != Availability::Drain;

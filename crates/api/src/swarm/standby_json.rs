@@ -9,9 +9,9 @@ use skep_types::Time;
 use skep_types::control::{ControlRequest, NodeView};
 use skep_types::object::Service;
 use skep_types::standby::{Failover, Standby};
-use skep_types::volume_record::{MAX_SLOT, slot_name};
+use skep_types::volume_record::{MAX_SLOT, slot_name, slot_numbers};
 
-use super::{nodes, services};
+use super::{nodes, services, tasks};
 use crate::ApiState;
 use crate::error::Handled;
 
@@ -20,18 +20,21 @@ fn lacks_standby(service: &Service) -> bool {
     skep_options::standby::is_requested(&service.spec.labels) && (service.standbys.len() as u64) < service.spec.mode.replicas()
 }
 
-/// Returns the slots that should have a standby, and have none of their own.
-fn open_slots(service: &Service) -> impl Iterator<Item = u64> {
-    let slots = 1..=if lacks_standby(service) { service.spec.mode.replicas().min(MAX_SLOT) } else { 0 };
-    slots.filter(|slot| service.standbys.iter().all(|standby| standby.slot != *slot))
+/// Returns the slots that should have a standby, and have none of their own. `filled` are those that are known to have a task.
+fn open_slots(service: &Service, filled: &[u64]) -> BTreeSet<u64> {
+    if !lacks_standby(service) {
+        return BTreeSet::new();
+    }
+    let own: BTreeSet<u64> = service.standbys.iter().map(|standby| standby.slot).collect();
+    &slot_numbers(service.spec.mode.replicas().min(MAX_SLOT), own.iter().chain(filled).copied()) - &own
 }
 
 /// Returns a service with a standby for each slot that has one. The managers store that of shared volumes with only one of their users.
-pub(crate) fn with_shared(service: &Service, all: &[impl Borrow<Service>]) -> Service {
+pub(crate) fn with_shared(service: &Service, filled: &[u64], all: &[impl Borrow<Service>]) -> Service {
     let mut shown = service.clone();
     let spec = &service.spec;
     let id = service.id.to_string();
-    for slot in open_slots(service) {
+    for slot in open_slots(service, filled) {
         let names = skep_options::backup::volumes(&spec.task.container).filter_map(|name| slot_name(spec, &id, name, slot, ""));
         let names: Vec<String> = names.collect();
         let has_all = |standby: &&Standby| !names.is_empty() && names.iter().all(|name| standby.volumes.contains(name));
@@ -64,10 +67,12 @@ pub(crate) async fn with_volumes(app: &ApiState, service: &Service, show: impl F
         return Ok(show(service));
     }
     let all = if lacks_standby(service) { services::fetch(app, ControlRequest::ListServices).await? } else { Vec::new() };
+    let tasks = if lacks_standby(service) { tasks::of_service(app, service.id).await? } else { Vec::new() };
+    let filled: Vec<u64> = tasks.iter().filter(|view| view.task.is_desired()).map(|view| view.task.slot).collect();
     let nodes = nodes::fetch(app, ControlRequest::ListNodes).await?;
     let cluster = app.cluster.info().await.cluster;
     let apart = nodes.iter().flat_map(|view| view.node.volumes.values()).filter(|record| record.apart.contains(&service.id));
-    let mut shown = show(&with_shared(service, &all));
+    let mut shown = show(&with_shared(service, &filled, &all));
     shown["OwnVolumes"] = apart.map(|record| json!({"Volume": record.claim.name, "Holder": record.holder})).collect();
     let all = || nodes.iter().map(|view| &view.node);
     let left = |name: &&str| {
@@ -81,7 +86,8 @@ pub(crate) async fn with_volumes(app: &ApiState, service: &Service, show: impl F
         cluster.iter().flat_map(|cluster| &cluster.lost_volumes).filter(|record| mounted.contains(record.claim.name.as_str()));
     let away = away.chain(lost).filter(|record| !record.apart.contains(&service.id));
     shown["AwayVolumes"] = away.map(|record| json!({"Volume": record.claim.name, "Holder": record.holder})).collect();
-    shown["UnrelatedFiles"] = open_slots(service).flat_map(|slot| unrelated_files(service, slot, &nodes)).collect();
+    shown["UnrelatedFiles"] =
+        open_slots(service, &filled).into_iter().flat_map(|slot| unrelated_files(service, slot, &nodes)).collect();
     Ok(shown)
 }
 

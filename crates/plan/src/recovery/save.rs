@@ -14,7 +14,6 @@ use skep_types::recovery::{FORMAT, FormerNode, SavedImage, SavedService, SavedSt
 use skep_types::site::{Issuer, Site, USERS};
 use skep_types::spec::{Role, ServiceMode};
 use skep_types::stack::StackNetwork;
-use skep_types::volume_record::MAX_SLOT;
 use skep_types::{NodeId, Time};
 
 use crate::backups::sources;
@@ -103,7 +102,7 @@ fn save_service(store: &Store, service: &Service, volumes: &mut BTreeMap<String,
 
 /// Adds the volumes of a service, and returns their names.
 fn save_volumes(store: &Store, service: &Service, volumes: &mut BTreeMap<String, SavedVolume>) -> BTreeSet<String> {
-    let slots = (1..=service.spec.mode.replicas().clamp(1, MAX_SLOT)).chain(service.volume_nodes.iter().map(|(slot, _)| *slot));
+    let slots = volume::slots(store, service).into_iter();
     let mut names: BTreeSet<String> = slots.flat_map(|slot| volume::names(store, service, slot)).collect();
     names.retain(|name| !store.nodes_with_volume(name).any(|(_, volume)| volume.has_options));
     if names.is_empty() {

@@ -275,6 +275,75 @@ fn each_slot_gets_a_standby_on_a_node_that_is_not_outdated() {
     assert_eq!(all, [(vec!["pg1".to_owned()], used[1]), (vec!["pg2".to_owned()], used[0])]);
 }
 
+impl Testbed {
+    /// Six replicas with standbys. The first two share a node, so an even spread would remove one of them.
+    fn six_protected(volume: &'static str, shares: bool) -> Self {
+        let mut w = Self::new(3);
+        (1..=3).for_each(|id| w.node(id, |n| n.addr = Some([10, 9, 0, id as u8].into())));
+        let set = |w: &mut Self, availability| (2..=3).for_each(|id| w.node(id, |n| n.spec.availability = availability));
+        set(&mut w, Availability::Pause);
+        w.service(2, |spec| {
+            with_standby(spec, volume);
+            spec.labels.insert(skep_options::VOLUME_SHARED.into(), shares.to_string());
+            spec.labels.insert(skep_options::STOP_LAST.into(), "busy".into());
+        });
+        w.settle();
+        set(&mut w, Availability::Active);
+        w.scale_protected(6);
+        w
+    }
+
+    fn scale_protected(&mut self, replicas: u64) {
+        self.update(|spec| spec.mode = ServiceMode::Replicated { replicas });
+        (0..2).for_each(|_| self.follow(&StandbyReports::new()));
+    }
+
+    fn make_busy(&mut self, slot: u64) {
+        let task = self.running().into_iter().find(|task| task.slot == slot).unwrap();
+        let mut busy = Task::clone(&task);
+        busy.status.message = skep_types::object::TaskStatus::BUSY.into();
+        self.write(vec![Op::PutTask(Box::new(busy))]);
+    }
+
+    /// Returns the slots that run, and those with a standby.
+    fn slots(&self) -> (BTreeSet<u64>, BTreeSet<u64>) {
+        (self.running().iter().map(|task| task.slot).collect(), self.standbys().iter().map(|standby| standby.slot).collect())
+    }
+}
+
+#[test]
+fn scaling_down_keeps_the_lowest_slots_with_their_own_volumes() {
+    let mut w = Testbed::six_protected("pg{{.Task.Slot}}", false);
+    w.scale_protected(2);
+    assert_eq!(w.slots(), ([1, 2].into(), [1, 2].into()));
+}
+
+#[test]
+fn slot_above_the_number_of_replicas_keeps_its_standby_and_gets_a_new_one() {
+    let mut w = Testbed::six_protected("pg{{.Task.Slot}}", false);
+    let of_fifth = |w: &Testbed| w.standbys().into_iter().find(|standby| standby.slot == 5).unwrap();
+    let old = of_fifth(&w);
+    w.make_busy(5);
+    w.scale_protected(2);
+    assert_eq!((w.slots(), of_fifth(&w)), (([1, 5].into(), [1, 5].into()), old.clone()));
+
+    let mut service = Service::clone(w.store.service(S).unwrap());
+    service.standbys.retain(|standby| standby.slot != 5);
+    assert!(problem(&w.store, &service).is_some_and(|(_, text)| text.contains(".5 has no standby")));
+    w.write(vec![Op::PutService(Box::new(service))]);
+    w.follow(&StandbyReports::new());
+    assert_ne!(of_fifth(&w).id, old.id);
+}
+
+#[test]
+fn standby_of_a_shared_volume_outlasts_its_slot() {
+    let mut w = Testbed::six_protected("pg", true);
+    let old = w.standby();
+    w.make_busy(4);
+    w.scale_protected(1);
+    assert_eq!(w.standbys(), [Standby { slot: 4, ..old }]);
+}
+
 #[test]
 fn wrong_labels_are_rejected_with_the_correct_setting() {
     let read = |volume: &str, replicas, label: (&str, &str)| {

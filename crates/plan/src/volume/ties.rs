@@ -90,7 +90,7 @@ pub(crate) fn names_of(store: &Store, task: &Task) -> BTreeSet<String> {
 }
 
 /// Returns the slots of a service that have or may get a task, those with a task that should be running first.
-fn slots(store: &Store, service: &Service) -> Vec<u64> {
+pub(crate) fn slots(store: &Store, service: &Service) -> Vec<u64> {
     let mut seen = BTreeSet::new();
     let tasks = store.tasks_of_service(service.id).take_while(|task| !task.pinned && task.slot <= MAX_SLOT);
     let desired = tasks.filter(|task| task.is_desired()).map(|task| task.slot);
