@@ -237,6 +237,11 @@ fn start(draft: &mut Draft<'_>, service: &Service) {
     draft.put_service(s);
 }
 
+/// Returns the tasks of earlier revisions that should be running in a slot.
+fn old_of_slot<'a>(draft: &'a Draft<'_>, service: &'a Service, key: SlotKey) -> impl Iterator<Item = &'a Arc<Task>> {
+    draft.tables.tasks_of_slot(service.id, key).filter(|t| t.is_desired() && t.revision != service.revision)
+}
+
 /// Returns up to `max` slots to work on, and whether there are more. Each slot is represented by an old task and a
 /// flag: true if a new task is already running there. Slots whose new task is still starting are skipped, because it
 /// may wait for a node for a long time and must not hold up the others. The order is stable, so that slots with a
@@ -244,10 +249,9 @@ fn start(draft: &mut Draft<'_>, service: &Service) {
 /// slots with a running new task are added.
 fn next_slots(draft: &Draft<'_>, service: &Service, old_tasks: &OldTasks, max: usize) -> (Vec<(Arc<Task>, bool)>, bool) {
     let stays = |t: &Arc<Task>| !t.status.state.is_terminal() || restart::held_until(draft, service, t).is_some();
-    let is_old = |t: &&Arc<Task>| t.is_desired() && t.revision != service.revision;
     let planned = draft.overlapping.range((service.id, SlotKey(0))..=(service.id, SlotKey(u128::MAX)));
     let renewed = planned.filter(|(id, key)| is_renewed(&draft.tables, *id, service.revision, *key));
-    let replaced = renewed.filter_map(|(id, key)| draft.tables.tasks_of_slot(*id, *key).find(is_old));
+    let replaced = renewed.filter_map(|(_, key)| old_of_slot(draft, service, *key).next());
     let mut found: Vec<_> = replaced.map(|t| (t.clone(), true)).collect();
     let mut seen: BTreeSet<SlotKey> = found.iter().map(|(t, _)| t.slot_key()).collect();
     let max = max.saturating_add(found.len());
@@ -318,10 +322,9 @@ impl Update {
     /// Takes over tasks that a superseded start-first update has left starting beside an old task. They count as
     /// created by this update, now.
     fn adopt(&self, draft: &mut Draft<'_>, service: &Service) {
-        let is_old = |t: &Arc<Task>| t.is_desired() && t.revision != service.revision;
         let not_yet = draft.tables.desired_tasks(service.id, service.revision, NOT_YET..=NOT_YET);
         let abandoned = not_yet.filter(|t| !self.created(t) && !t.takes_over && !t.status.state.is_terminal());
-        let abandoned = abandoned.filter(|t| draft.tables.tasks_of_slot(service.id, t.slot_key()).any(is_old));
+        let abandoned = abandoned.filter(|t| old_of_slot(draft, service, t.slot_key()).next().is_some());
         for id in abandoned.map(|t| t.id).collect::<Vec<_>>() {
             let now = draft.now;
             draft.edit(id, |t| {
@@ -434,8 +437,7 @@ impl Update {
 
     /// Stops the tasks of old revisions in a slot. With `keep_running`, one running task is kept.
     fn stop_old(&self, draft: &mut Draft<'_>, service: &Service, key: SlotKey, keep_running: bool) {
-        let is_old = |t: &&Arc<Task>| t.is_desired() && t.revision != service.revision;
-        let mut all: Vec<Arc<Task>> = draft.tables.tasks_of_slot(service.id, key).filter(is_old).cloned().collect();
+        let mut all: Vec<Arc<Task>> = old_of_slot(draft, service, key).cloned().collect();
         all.sort_by_key(|t| (t.status.state != TaskState::Running, t.meta.created_at));
         let kept = usize::from(keep_running && all.first().is_some_and(|t| t.status.state == TaskState::Running));
         for t in all.split_off(kept).into_iter().map(|t| t.id) {
