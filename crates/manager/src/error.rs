@@ -56,8 +56,8 @@ pub(crate) fn no_leader(q: Quorum, silent: &[String]) -> ControlError {
     let mut text = format!("{NO_LEADER} ({} of {} managers reachable)", q.reachable, q.voters);
     if !q.is_met() && !silent.is_empty() {
         text += &format!(
-            ". Not reachable: {}. 'skep swarm status' shows details. If they are lost for good, run 'skep swarm init \
-             --force-new-cluster' on a remaining manager",
+            ". Not reachable: {}. 'skep swarm status' shows details. If addresses have changed, see 'skep swarm renew --help'. If \
+             they are lost for good, run 'skep swarm init --force-new-cluster' on a remaining manager",
             silent.join(", ")
         );
     } else if !silent.is_empty() {

@@ -43,7 +43,21 @@ pub(crate) async fn renew(shared: &Arc<NodeContext>, request: RenewRequest) -> R
         Role::Worker if is_running && has_news => role::renew_at(shared, remote.as_deref()).await?,
         Role::Worker | Role::Manager => resume::renew_alone(shared, None).await?,
     }
-    if has_news { reconnect(shared, remote).await } else { Ok(()) }
+    if !has_news {
+        return Ok(());
+    }
+    let is_first = disk.role == Role::Manager && disk.advertise != old.advertise && remote.is_none();
+    reconnect(shared, remote).await.map_err(|error| if is_first { first_to_move(&disk.advertise, &error) } else { error })
+}
+
+/// Completes the error of a manager with a new address that finds no leader. If all have moved, there is none before the next one follows.
+fn first_to_move(addr: &str, error: &ControlError) -> ControlError {
+    let text = format!(
+        "this manager now has the address {addr}, but cannot {}. If the other managers have new addresses, too, run on each of them: \
+         skep swarm renew --advertise-addr OWN-ADDRESS {addr}",
+        error.message
+    );
+    ControlError::new(error.code, text)
 }
 
 /// Refuses an address at which the other nodes cannot reach this host. Hosts behind routers may all have the same one.

@@ -132,6 +132,14 @@ pub struct RenewBody {
     pub advertise_addr: String,
 }
 
+/// The result of a renewal.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Renewed {
+    /// Doubts about the new address.
+    pub warnings: Vec<String>,
+}
+
 /// The losses of the swarm if one node failed.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]

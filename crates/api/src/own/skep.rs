@@ -11,7 +11,7 @@ use axum::response::IntoResponse;
 use serde::Deserialize;
 use serde_json::json;
 use skep_own_api::access::{CreatedToken, TokenBody};
-use skep_own_api::swarm::{Certificate, Encryption, Manager, Quorum, RenewBody, Snapshot, Status};
+use skep_own_api::swarm::{Certificate, Encryption, Manager, Quorum, RenewBody, Renewed, Snapshot, Status};
 use skep_types::certificate::RenewRequest;
 use skep_types::control::AdvertiseFrom;
 use skep_types::control::{ControlRequest, ControlResponse, RestoreRequest, SwarmStatus};
@@ -138,13 +138,22 @@ fn new_address(app: &ApiState, text: &str) -> Handled<(Ipv4Addr, AdvertiseFrom)>
 /// Replaces the certificate of this node. The node can also get new addresses.
 ///
 /// - Request: [`RenewBody`]
-/// - Response: empty
+/// - Response: [`Renewed`]
 pub(crate) async fn renew(State(app): State<ApiState>, body: JsonBody) -> Handled {
     let RenewBody { join_token: token, remote_addr: remote, advertise_addr } = typed(body)?;
     let remote = if remote.is_empty() { remote } else { hostport::with_port(&remote, 2377) };
     let advertise = Some(advertise_addr).filter(|text| !text.is_empty()).map(|text| new_address(&app, &text)).transpose()?;
+    let own = app.cluster.addresses();
+    let foreign =
+        advertise.as_ref().map(|(addr, _)| *addr).filter(|addr| !addr.is_loopback() && own.iter().all(|(_, own)| own != addr));
     app.cluster.renew(RenewRequest { token, remote, advertise }).await?;
-    Ok(StatusCode::OK.into_response())
+    let warning = |addr| {
+        format!(
+            "this host does not have the address {addr}, so other nodes reach it only if a router or cloud translates that address. Check \
+             it on a manager with: skep network doctor"
+        )
+    };
+    Ok(Json(Renewed { warnings: foreign.map(warning).into_iter().collect() }).into_response())
 }
 
 /// Creates a join token with a limited lifetime or number of uses.

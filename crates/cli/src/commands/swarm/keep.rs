@@ -7,7 +7,7 @@ use std::path::Path;
 use bytes::Bytes;
 use serde_json::{Value, json};
 use skep_own_api::recovery::RecoveryReport;
-use skep_own_api::swarm::{Failures, RenewBody};
+use skep_own_api::swarm::{Failures, RenewBody, Renewed};
 
 use super::failures;
 use super::status::{recovery, table};
@@ -15,7 +15,7 @@ use crate::app::{App, Failure};
 use crate::client::escape;
 use crate::grammar::Matches;
 use crate::output::human::cause;
-use crate::output::{print, print_bytes};
+use crate::output::{print, print_bytes, warn};
 use crate::platform;
 use crate::response::typed;
 
@@ -74,7 +74,10 @@ pub(super) async fn renew(app: &App, matches: &Matches) -> Result<u8, Failure> {
         remote_addr: matches.arg(0).to_owned(),
         advertise_addr: matches.text_or_empty("advertise-addr").to_owned(),
     };
-    app.unversioned().call("POST", "/skep/v1/swarm/renew", Some(&json!(body))).await?;
+    let answer = app.unversioned().call("POST", "/skep/v1/swarm/renew", Some(&json!(body))).await?;
+    // Version 0.2.0 answers without a body.
+    let renewed: Option<Renewed> = typed("the renewal", answer)?;
+    renewed.iter().flat_map(|renewed| &renewed.warnings).for_each(|warning| warn(&format!("WARNING: {warning}")));
     print("Certificate renewed.\n")?;
     if !body.remote_addr.is_empty() || !body.advertise_addr.is_empty() {
         print("This node is connected to the managers.\n")?;

@@ -39,5 +39,8 @@ pub(super) async fn print_without_leader(client: &Client) -> Result<(), Failure>
         print(&format!("  {}: {}\n", text(&container["Names"][0]).trim_start_matches('/'), text(&container["Status"])))?;
     }
     let info = client.call("GET", "/info", None).await?;
-    info["Warnings"].as_array().into_iter().flatten().try_for_each(|warning| print(&(printable(text(warning)) + "\n")))
+    // It names an address that the host has lost, which also looks like the loss of the other managers.
+    let own = Some(&info["Swarm"]["Error"]).filter(|error| !text(error).is_empty());
+    let mut warnings = info["Warnings"].as_array().into_iter().flatten().chain(own);
+    warnings.try_for_each(|warning| print(&(printable(text(warning)) + "\n")))
 }

@@ -1,7 +1,7 @@
 //! Swarms on the networks of real servers: NAT, routers, public links, lost hosts, firewalls and addresses that change.
 
 use std::collections::BTreeSet;
-use std::net::UdpSocket;
+use std::net::{Ipv4Addr, UdpSocket};
 use std::time::Duration;
 
 use skep_e2e::entry::store_certificate;
@@ -244,7 +244,11 @@ fn nodes_follow_new_addresses_or_name_the_command() {
     await_tasks(&manager, 2);
     bed.sh("worker2", "skep swarm renew --advertise-addr 127.0.0.1").fails("it is a loopback address");
     bed.sh("worker2", &format!("skep swarm renew --advertise-addr {manager}")).fails("another node has it");
-    bed.sh("worker2", &format!("skep swarm renew --advertise-addr {moved}")).ok();
+    let mistyped = Ipv4Addr::from(u32::from(moved) + 1);
+    let warned = bed.sh("worker2", &format!("skep swarm renew --advertise-addr {mistyped}"));
+    assert!(warned.err.contains(&format!("this host does not have the address {mistyped}")), "{warned:?}");
+    let renewed = bed.sh("worker2", &format!("skep swarm renew --advertise-addr {moved}"));
+    assert!(renewed.code == 0 && renewed.err.is_empty(), "{renewed:?}");
     await_tasks(&manager, 3);
 
     let moved = readdress("manager");
@@ -265,6 +269,30 @@ fn workers_keep_the_new_address_of_a_manager_that_still_advertises_its_former_on
     bed.sh("manager", &format!("skep swarm renew --advertise-addr {moved}")).ok();
     serve(&bed, "");
     await_tasks(&moved.to_string(), 3);
+}
+
+#[test]
+fn managers_that_all_lose_their_given_addresses_name_each_step() {
+    let Some(bed) = hosts(NetworkKind::Private) else { return };
+    let first = bed.address("manager");
+    bed.sh("manager", &format!("skep swarm init --advertise-addr {first}")).ok();
+    for (host, role) in [("worker1", "manager"), ("worker2", "worker")] {
+        let token = bed.sh("manager", &format!("skep swarm join-token -q {role}")).ok();
+        bed.sh(host, &format!("skep swarm join --advertise-addr {} --token {token} {first}", bed.address(host))).ok();
+    }
+    bed.await_text("manager", "skep swarm status", "2 of 2 managers reachable");
+    let moved = ["manager", "worker1"]
+        .map(|host| bed.playground.lan.readdress(&bed.playground.place, bed.host(host)).expect("another address"));
+    wait("the cause", || {
+        let why = bed.sh("manager", "skep why");
+        that(why.out.contains(&format!("no longer has its address {first}")), format!("{why:?}"))
+    });
+    let next = format!("skep swarm renew --advertise-addr OWN-ADDRESS {}:2377", moved[0]);
+    bed.sh("manager", &format!("skep swarm renew --advertise-addr {}", moved[0])).fails(&next);
+    bed.sh("worker1", &next.replace("OWN-ADDRESS", &moved[1].to_string())).ok();
+    bed.sh("worker2", &format!("skep swarm renew {}", moved[0])).ok();
+    serve(&bed, "");
+    await_tasks(&moved[0].to_string(), 3);
 }
 
 #[test]
