@@ -32,7 +32,7 @@ pub use failures::{SoleNodes, failures};
 pub use fit::permitted_nodes;
 pub use many::listed;
 pub use names::{Names, name};
-pub use problems::{all_clear, problems, troubled};
+pub use problems::{all_clear, has_no_replicas, problems, troubled, without_files};
 pub use scale::scale_changes;
 pub use schedule::{is_idle, is_paused, next_run, requested_run};
 pub use standby::{volumes_with_standby, without_standby};

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use skep_own_api::volumes::SwarmVolume;
 use skep_units::date::{Moment, parse};
 
 use crate::describe::unavailable_nodes;
-use crate::many::grouped;
+use crate::many::{grouped, listed};
 use crate::{Explanation, Names, Swarm, backups, is_active, labels, notices, scale, schedule, service, standby, text};
 
 /// Time for which a task may start without being a problem, in nanoseconds.
@@ -89,12 +90,38 @@ pub fn all_clear(services: &[Value], nodes: usize) -> String {
     };
     let starting: Vec<&str> = services.iter().filter(is_starting).map(|service| text(service, "/Spec/Name")).collect();
     match starting[..] {
-        [] => format!("No problems: all services run ({}), and all nodes are ready ({nodes}).\n", services.len()),
+        [] => {
+            let idle = services.iter().filter(|service| has_no_replicas(service)).count();
+            let others = if idle > 0 { format!(" or are stopped or asleep ({idle})") } else { String::new() };
+            format!("No problems: all services run ({}){others}, and all nodes are ready ({nodes}).\n", services.len() - idle)
+        }
         [name] => format!("No problems so far, but tasks of {name} are still starting.\n"),
         _ => {
             format!("No problems so far, but tasks of {} services are still starting: see `skep service ls`.\n", starting.len())
         }
     }
+}
+
+/// True for a service that is stopped or asleep.
+#[must_use]
+pub fn has_no_replicas(service: &Value) -> bool {
+    service["Spec"]["Mode"]["Replicated"]["Replicas"] == 0
+}
+
+/// Names the stopped and sleeping services whose next task would not reach its files. They have no task that could show it.
+#[must_use]
+pub fn without_files(services: &[Value], volumes: &[SwarmVolume], nodes: &[Value]) -> Option<String> {
+    let present: BTreeSet<&str> =
+        nodes.iter().filter(|node| node["Status"]["State"] != "down").map(|node| text(node, "/ID")).collect();
+    let away = volumes.iter().filter(|volume| !present.contains(volume.node_id.as_str()));
+    let users: BTreeSet<&str> = away.flat_map(|volume| &volume.services).map(String::as_str).collect();
+    let idle = services.iter().filter(|service| has_no_replicas(service)).map(|service| text(service, "/Spec/Name"));
+    let names: Vec<String> = idle.filter(|name| users.contains(name)).map(str::to_owned).collect();
+    let first = names.first()?;
+    let names = listed(&names);
+    Some(format!(
+        "Stopped or sleeping services with a volume on a node that is down or removed: {names}. For details: skep why {first}"
+    ))
 }
 
 /// Explains the problems of the nodes and of some services, each with its latest error only. `swarm` needs the tasks of these services.
@@ -183,6 +210,21 @@ mod tests {
         );
         assert_eq!(found[1].errors[0].count, 2);
         assert_eq!(problems(&services[..1], Swarm { nodes: &[], tasks: &tasks }, &names, NOW), []);
+    }
+
+    #[test]
+    fn stopped_service_does_not_run_and_needs_its_files() {
+        let service =
+            |name: &str, replicas: u64| json!({"Spec": {"Name": name, "Mode": {"Replicated": {"Replicas": replicas}}}});
+        let services = [service("db", 0), service("web", 1)];
+        assert!(all_clear(&services, 1).starts_with("No problems: all services run (1) or are stopped or asleep (1), and"));
+        let volumes =
+            [SwarmVolume { node_id: "a".into(), services: vec!["db".into(), "web".into()], ..SwarmVolume::default() }];
+        let with = |id: &str, state: &str| without_files(&services, &volumes, &[json!({"ID": id, "Status": {"State": state}})]);
+        assert_eq!(with("a", "ready"), None);
+        for line in [with("a", "down"), with("b", "ready")] {
+            assert!(line.is_some_and(|line| line.ends_with("removed: db. For details: skep why db")));
+        }
     }
 
     #[test]

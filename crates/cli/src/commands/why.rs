@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use serde_json::Value;
 use skep_explain::{FULL_DISK, Names, Swarm, needs_all_tasks};
+use skep_own_api::volumes::SwarmVolume;
 
 use super::entry;
 use crate::app::{App, Failure};
@@ -142,6 +143,19 @@ async fn standstill(client: &Client) -> Result<String, Failure> {
     Ok(format!("The swarm stands still: {error}. Meanwhile, tasks are not replaced, and their states may be outdated.\n"))
 }
 
+/// Returns a line if stopped or sleeping services cannot reach their files. Docker has no records of volumes, and the key of a
+/// stack may not read them.
+async fn without_files(app: &App, services: &[Value], nodes: &[Value]) -> Result<String, Failure> {
+    if !services.iter().any(skep_explain::has_no_replicas) {
+        return Ok(String::new());
+    }
+    let volumes: Vec<SwarmVolume> = match app.unversioned().get_as("/skep/v1/swarm-volumes").await {
+        Err(ClientError::Refused { status: 403 | 404, .. }) => Vec::new(),
+        answer => answer?,
+    };
+    Ok(skep_explain::without_files(services, &volumes, nodes).map(|line| line + "\n").unwrap_or_default())
+}
+
 /// Explains all problems of the swarm.
 async fn all(app: &App, client: &Client) -> Result<u8, Failure> {
     let nodes = list(client, NODES).await?;
@@ -149,6 +163,7 @@ async fn all(app: &App, client: &Client) -> Result<u8, Failure> {
     services.sort_by(|a, b| natural::compare(text(&a["Spec"]["Name"]), text(&b["Spec"]["Name"])));
     let all_clear = skep_explain::all_clear(&services, nodes.len());
     let without_standby = skep_explain::without_standby(&services, &nodes).map(|line| line + "\n").unwrap_or_default();
+    let without_files = without_files(app, &services, &nodes).await?;
     let names = Names::new(services.iter().map(id_and_name), &nodes);
     let troubled = list(client, TROUBLED_TASKS).await?;
     let mut services = skep_explain::troubled(services, &troubled, &nodes, now());
@@ -162,7 +177,7 @@ async fn all(app: &App, client: &Client) -> Result<u8, Failure> {
     }
     let found = skep_explain::problems(&services, Swarm { nodes: &nodes, tasks: &tasks }, &names, now());
     let (of_entry, without_authority) = entry::all_warnings(app).await;
-    let warnings = further + &without_standby + &of_entry + &standstill(client).await?;
+    let warnings = further + &without_standby + &without_files + &of_entry + &standstill(client).await?;
     if found.is_empty() && warnings.is_empty() {
         print(&all_clear)?;
     }
