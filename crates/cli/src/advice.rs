@@ -186,8 +186,11 @@ async fn suggestion(app: &App, path: &str, kind: &ObjectKind, name: &str) -> Opt
 
 /// Returns the objects that a name may stand for. A Compose file has their names without that of the stack.
 fn near<'a>(name: &str, all: BTreeSet<&'a str>) -> Vec<&'a str> {
-    let (mut found, others): (Vec<&str>, Vec<&str>) =
-        all.into_iter().partition(|other| other.strip_suffix(name).is_some_and(|stack| stack.ends_with('_')));
+    // The name itself is listed if the error is that of another node.
+    let (mut found, others): (Vec<&str>, Vec<&str>) = all
+        .into_iter()
+        .filter(|other| *other != name)
+        .partition(|other| other.strip_suffix(name).is_some_and(|stack| stack.ends_with('_')));
     found.extend(suggest::similar(name, others));
     found.truncate(MAX_NAMES);
     found
@@ -273,6 +276,7 @@ mod tests {
         assert_eq!(names(&KINDS[5], &json!({"Volumes": [{"Name": "data"}]})), ["data"]);
         let stacks = json!([{"Spec": {"Labels": {"com.docker.stack.namespace": "app"}}}, {"Spec": {"Labels": {}}}]);
         assert_eq!(names(&KINDS[7], &stacks), ["app"]);
+        assert_eq!(near("data", ["data", "shop_data"].into()), ["shop_data"]);
         assert_eq!(question(&["a", "b", "c"]).as_deref(), Some("Did you mean a, b or c?"));
         assert_eq!(question(&[]), None);
     }

@@ -12,7 +12,7 @@ use skep_plan::moving::{Reports, Verdict, change, judge, source_order, target_or
 use skep_plan::volume::{User, tied};
 use skep_state::{Store, Transaction};
 use skep_types::control::{Code, ControlError};
-use skep_types::moving::{MoveStep, OrderState, VolumeMove, VolumeOrder, VolumeReport};
+use skep_types::moving::{MoveStep, OrderState, VolumeAction, VolumeMove, VolumeOrder, VolumeReport};
 use skep_types::object::{Service, Task, TaskState};
 use skep_types::sync::lock;
 use skep_types::{MoveId, NodeId, ServiceId};
@@ -144,10 +144,10 @@ fn find(store: &Store, service: ServiceId, id: MoveId) -> Option<(Arc<Service>, 
 async fn follow(shared: &Arc<Shared>, service: ServiceId, id: MoveId) -> MoveId {
     // Connections stay open during a move only.
     let mut clients: BTreeMap<NodeId, VolumeClient> = BTreeMap::new();
-    let (mut reports, mut step) = (Reports::default(), None);
+    let (mut reports, mut last) = (Reports::default(), None::<VolumeMove>);
     while let Some((service, state)) = find(&shared.store(), service, id) {
-        if step != Some(state.step) {
-            (reports, step) = (Reports::default(), Some(state.step));
+        if last.replace(state.clone()).is_none_or(|last| last.step != state.step) {
+            reports = Reports::default();
         }
         if state.step == MoveStep::Preparing && reports.command.is_none() {
             reports.command = Some(prepare(shared, &service, &state).await);
@@ -172,7 +172,10 @@ async fn follow(shared: &Arc<Shared>, service: ServiceId, id: MoveId) -> MoveId 
         }
         let has_failed =
             |report: &Option<VolumeReport>| report.as_ref().is_some_and(|report| matches!(report.state, OrderState::Failed(_)));
+        let is_cancelled = find(&shared.store(), service.id, id).is_some_and(|(_, next)| next.step == MoveStep::Cancelled);
         tokio::time::sleep(match state.step {
+            // The target's disk may be full of what it has received.
+            step if is_cancelled && step != MoveStep::Cancelled => INTERVAL.1,
             _ if has_failed(&reports.source) || has_failed(&reports.target) => RETRY,
             MoveStep::Copying | MoveStep::Preparing => INTERVAL.0,
             MoveStep::Stopping | MoveStep::LastPass | MoveStep::Switched => INTERVAL.1,
@@ -182,7 +185,22 @@ async fn follow(shared: &Arc<Shared>, service: ServiceId, id: MoveId) -> MoveId 
         })
         .await;
     }
+    // After a confirmed cancellation, the target keeps its files for the next attempt.
+    if let Some(last) = last.filter(|last| !last.step.is_final() || reports.target.is_none()) {
+        release(shared, &last).await;
+    }
     id
+}
+
+/// Ends a move that has vanished with its service, or was replaced by the next one. A node that misses this keeps the received files for
+/// an hour.
+async fn release(shared: &Shared, state: &VolumeMove) {
+    for node in [state.to, state.from] {
+        let release = VolumeOrder { id: state.id, volumes: state.volumes.clone(), action: VolumeAction::Release };
+        if let Err(error) = order(shared, node, release).await {
+            tracing::debug!(%node, %error, "volumes: no answer to the end of a move");
+        }
+    }
 }
 
 fn log(service: &Service, state: &VolumeMove, verdict: &Verdict) {

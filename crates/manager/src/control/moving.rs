@@ -28,11 +28,18 @@ use crate::shared::Shared;
 const CONFIRMATION: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(50);
 
-/// True if the nodes have not confirmed the end of the previous move of a service, or of a volume.
-fn is_ending(store: &Store, service: ServiceId, volume: &str) -> bool {
-    let own = store.service(service).and_then(|service| service.volume_move.as_deref());
-    let last = latest(store, volume).ok().map(|(_, state)| state);
-    own.into_iter().chain(last).any(|state| state.step.is_final() && !state.is_confirmed)
+/// Waits until the nodes have confirmed the end of the previous moves of some services and of a volume, because the next move or restore
+/// replaces the orders to clean up. Nodes that are down cannot confirm it.
+pub(super) async fn await_previous(shared: &Shared, services: &[ServiceId], volume: &str) {
+    let is_ending = |store: &Store| {
+        let own = services.iter().filter_map(|id| store.service(*id)?.volume_move.as_deref());
+        let last = latest(store, volume).ok().map(|(_, state)| state);
+        own.chain(last).any(|state| state.step.is_final() && !state.is_confirmed)
+    };
+    let until = Instant::now() + CONFIRMATION;
+    while is_ending(&shared.store()) && Instant::now() < until {
+        tokio::time::sleep(POLL).await;
+    }
 }
 
 /// Answers a request.
@@ -164,11 +171,7 @@ async fn begin(shared: &Shared, volume: &str, (from, to): (&str, &str), changes:
             return Err(refused(format!("{} {}", node.description.hostname, skep_types::migrations::outdated_notice())));
         }
     }
-    // Nodes that are down cannot confirm it.
-    let until = Instant::now() + CONFIRMATION;
-    while is_ending(&shared.store(), found.service.id, volume) && Instant::now() < until {
-        tokio::time::sleep(POLL).await;
-    }
+    await_previous(shared, &[found.service.id], volume).await;
     // Not in `find`, which must succeed to store the reason for the refusal of an automatic move.
     if let Some(lack) = skep_plan::lack_of_room(&shared.store(), &found.users, &target) {
         return Err(refused(format!("{lack}: make room there, or choose another node")));

@@ -17,7 +17,7 @@ use skep_types::stored_backup::{Reading, StoredBackup};
 use skep_types::{MoveId, NodeId, ServiceId, Time};
 
 use super::lookup;
-use super::moving::with_move;
+use super::moving::{await_previous, with_move};
 use super::service::DecisionError;
 use crate::error::{invalid, refused, rpc};
 use crate::restore::{Download, Orders};
@@ -260,6 +260,8 @@ async fn read(
 
 /// Stores a restore with a service that uses the volume.
 async fn begin(shared: &Shared, request: &BackupRequest, backups: &[StoredBackup]) -> Result<MoveId, ControlError> {
+    let services: Vec<ServiceId> = users(&shared.store(), &request.volume).iter().map(|user| user.service.id).collect();
+    await_previous(shared, &services, &request.volume).await;
     let id = MoveId(shared.clock.new_id());
     let decide =
         |store: &Store| -> Result<_, DecisionError> { Ok((started(store, request, backups, id, shared.clock.now())?, ())) };

@@ -123,6 +123,18 @@ fn next_move_uses_the_files_of_a_cancelled_one() {
 }
 
 #[test]
+fn received_files_are_deleted_if_the_service_is_removed_during_its_move() {
+    needs!();
+    let Some((bed, [_, other])) = hosts(&["skep.volume.before=sleep 50"]) else { return skip("needs the static busybox") };
+    let moves = bed.host(other).data_root(&bed.playground.place).join("volumes/.moving");
+    let count = || std::fs::read_dir(&moves).map_or(0, Iterator::count);
+    let _ = skep(&bed, &format!("volume move --detach pg {other}")).ok();
+    wait("the first files", || that(count() == 1, "none"));
+    let _ = skep(&bed, "service rm db").ok();
+    wait("their deletion", || that(count() == 0, "they are kept"));
+}
+
+#[test]
 fn move_to_a_full_disk_never_stops_the_service() {
     needs!();
     let Some((bed, [home, other])) = hosts(&[]) else { return skip("needs the static busybox") };
@@ -155,6 +167,11 @@ fn move_to_a_node_without_room_never_stops_the_service() {
 fn advice_of_why_removes_the_files_that_prevent_a_standby() {
     needs!();
     let Some((bed, [home, other])) = hosts(&[]) else { return skip("needs the static busybox") };
+    // These tasks leave containers that never started.
+    let _ = skep(&bed, "service update -d --entrypoint /missing db").ok();
+    wait("a failed start", || that(!bed.d(home, "ps -aq -f status=created").ok().is_empty(), "none"));
+    bed.await_text("manager", "skep service ps --no-trunc db", "/missing");
+    let _ = skep(&bed, "service rollback --quiet db").ok();
     let _ = skep(&bed, &format!("volume use --empty pg {other}")).ok();
     bed.await_text("manager", "skep why db", &format!("runs on {other}"));
     let _ = skep(&bed, "service update --quiet --label-add skep.volume.copies=2 db").ok();
@@ -183,6 +200,7 @@ fn why_names_the_lost_volume_of_a_stopped_service() {
     bed.await_text("manager", "skep why db", "which is down. The next task waits for it.");
     let _ = skep(&bed, &format!("host rm --lost --force {home}")).ok();
     bed.await_text("manager", "skep why db", "Its volume pg was on a node that is now removed");
+    bed.await_text("manager", "skep why", "on a node that is down or removed: db");
 }
 
 #[test]
