@@ -18,7 +18,7 @@ pub(super) fn findings(samples: &[Sample]) -> Vec<String> {
     if third < ROUND {
         return vec![format!("growth was not judged: that needs {} cycles", 6 * ROUND)];
     }
-    let half = &samples[samples.len() - 3 * third..];
+    let (start, half) = samples.split_at(samples.len() - 3 * third);
     let grows = |name: &String| {
         // The minimum is what remains between two pieces of work.
         let lowest = |samples: &[Sample]| samples.iter().filter_map(|sample| sample.get(name).copied()).min();
@@ -27,7 +27,11 @@ pub(super) fn findings(samples: &[Sample]) -> Vec<String> {
         let noise = noise(name, first);
         // A manager that starts reads the log since the last snapshot, so its memory rises and falls over many rounds.
         let seen_before = part(0).chunks_exact(ROUND).filter_map(lowest).max()?;
-        let rises = second > first + noise && last > second + noise && last > seen_before;
+        // Two dips also make a staircase. A leak ends above the usual level of the first half.
+        let mut earlier: Vec<u64> = start.iter().filter_map(|sample| sample.get(name).copied()).collect();
+        earlier.sort_unstable();
+        let usual = earlier.get(earlier.len() / 2).copied().unwrap_or(0);
+        let rises = second > first + noise && last > second + noise && last > seen_before.max(usual);
         rises.then(|| format!("{name} grows: {first}, {second}, {last}"))
     };
     half[0].keys().filter_map(grows).collect()
@@ -44,6 +48,23 @@ mod tests {
         let samples: Vec<Sample> = (0..72).map(sample).collect();
         assert_eq!(findings(&samples), ["leak grows: 6, 8, 10"]);
         assert!(findings(&samples[1..])[0].contains("not judged"));
+    }
+
+    #[test]
+    fn dips_of_a_level_figure_are_no_leak() {
+        let dipped = |n: u64| {
+            if (36..48).contains(&n) {
+                28
+            } else if (48..60).contains(&n) {
+                30
+            } else {
+                33
+            }
+        };
+        let sample = |n: u64| {
+            [("late leak", 33 + n.saturating_sub(36) / 6), ("images", dipped(n))].map(|(name, n)| (name.to_owned(), n)).into()
+        };
+        assert_eq!(findings(&(0..72).map(sample).collect::<Vec<Sample>>()), ["late leak grows: 33, 35, 37"]);
     }
 
     #[test]
