@@ -102,25 +102,45 @@ fn killed_daemons_lose_no_request() {
 }
 
 /// The request of a distant client follows its connection by a round trip. Another client never sends one.
-#[test]
-fn stopping_task_waits_for_the_request_of_a_connected_client() {
-    needs!();
+fn late_request_is_answered(prepare: fn(&Testbed), stop: fn(&Testbed)) {
     let Some(image) = skep_testkit::images::nginx("1.0") else { return skep_testkit::skip("needs nginx") };
     let bed = Testbed::swarm(2, 1);
     bed.load(skep_testkit::images::archive(&image, "ws:1.0"));
+    prepare(&bed);
     let _ = bed.d("manager", "service create -d --name ws --constraint node.role==worker -p 80:80 ws:1.0").ok();
     bed.await_running("manager", "ws", 1);
     let address = bed.address("manager");
     wait("the page", || web::get(&address, 80));
     let [mut distant, _silent] = [(); 2].map(|()| TcpStream::connect((address.as_str(), 80)).unwrap());
-    let _ = bed.d("manager", "service scale -d ws=0").ok();
-    std::thread::sleep(Duration::from_millis(500));
-    distant.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
-    distant.write_all(b"GET / HTTP/1.0\r\n\r\n").unwrap();
-    let mut answer = String::new();
-    distant.read_to_string(&mut answer).unwrap();
-    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
-    wait("the task to stop", || that(bed.processes("worker1").is_empty(), "it runs"));
+    std::thread::scope(|scope| {
+        scope.spawn(|| stop(&bed));
+        wait("the task to leave the load balancer", || that(web::get(&address, 80).is_err(), "it answers"));
+        // The round trip.
+        std::thread::sleep(Duration::from_millis(300));
+        distant.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+        distant.write_all(b"GET / HTTP/1.0\r\n\r\n").unwrap();
+        let mut answer = String::new();
+        distant.read_to_string(&mut answer).unwrap();
+        assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    });
+}
+
+#[test]
+fn stopping_task_waits_for_the_request_of_a_connected_client() {
+    needs!();
+    late_request_is_answered(
+        |_| {},
+        |bed| {
+            let _ = bed.d("manager", "service scale -d ws=0").ok();
+            wait("the task to stop", || that(bed.processes("worker1").is_empty(), "it runs"));
+        },
+    );
+}
+
+#[test]
+fn rebooting_host_waits_for_the_request_of_a_connected_client() {
+    needs!();
+    late_request_is_answered(|bed| daemon_of_a_host_that_goes_down(bed, "worker1"), |bed| bed.stop_daemon("worker1"));
 }
 
 #[test]
