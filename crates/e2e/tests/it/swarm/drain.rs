@@ -111,16 +111,16 @@ fn late_request_is_answered(prepare: fn(&Testbed), stop: fn(&Testbed)) {
     bed.await_running("manager", "ws", 1);
     let address = bed.address("manager");
     wait("the page", || web::get(&address, 80));
-    let [mut distant, _silent] = [(); 2].map(|()| TcpStream::connect((address.as_str(), 80)).unwrap());
+    let [mut distant, _silent] = [(); 2].map(|()| TcpStream::connect((address.as_str(), 80)).expect("connected"));
     std::thread::scope(|scope| {
         scope.spawn(|| stop(&bed));
         wait("the task to leave the load balancer", || that(web::get(&address, 80).is_err(), "it answers"));
         // The round trip.
         std::thread::sleep(Duration::from_millis(300));
-        distant.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
-        distant.write_all(b"GET / HTTP/1.0\r\n\r\n").unwrap();
+        distant.set_read_timeout(Some(Duration::from_secs(30))).expect("set");
+        distant.write_all(b"GET / HTTP/1.0\r\n\r\n").expect("sent");
         let mut answer = String::new();
-        distant.read_to_string(&mut answer).unwrap();
+        distant.read_to_string(&mut answer).expect("an answer");
         assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
     });
 }
