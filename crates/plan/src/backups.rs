@@ -27,14 +27,14 @@ use skep_options::protect;
 use skep_state::{ServiceTag, Store};
 use skep_types::backup::{BackupAttempt, BackupCheck, BackupFailure, BackupItem, BackupSchedule, LastBackup};
 use skep_types::history::STACK_LABEL;
-use skep_types::object::{Node, NodeState, Service, Task, TaskState};
+use skep_types::object::{Node, NodeState, Service, SlotKey, Task, TaskState};
 use skep_types::schedule::{NextRun, OffsetChange};
-use skep_types::spec::{Availability, Labels};
+use skep_types::spec::{Availability, Labels, ServiceMode};
 use skep_types::stored_backup::{BackupInfo, StoredBackup};
 use skep_types::{MoveId, ServiceId, Time};
 use skep_units::text::brief;
 
-use crate::{moving, volume};
+use crate::{moving, slot, volume};
 pub use records::note_in_records;
 pub use request::{Requested, request};
 pub use sources::{Source, held_with, sources};
@@ -164,13 +164,32 @@ fn rests(store: &Store, service: &Service) -> bool {
         && store.options(service.id).backup().is_some_and(|settings| settings.dump.is_some())
 }
 
-/// Returns the generation of a volume's files if no task can change them until the service starts. Tasks of other services may come and
-/// go unnoticed, so they always can.
+/// Returns the generation of a volume's files if no task can change them until the service starts or is scaled up. Tasks of other services
+/// may come and go unnoticed, so they always can.
 fn idle_generation(store: &Store, service: &Service, name: &str, source: &Source) -> Option<u64> {
-    let is_idle = service.spec.mode.is_stopped()
-        && store.tasks_of_service(service.id).all(|task| task.status.state.is_terminal())
-        && volume::users(store, name).iter().all(|user| user.service.id == service.id);
+    let users = volume::users(store, name);
+    let has_ended = |task: &Arc<Task>| task.status.state.is_terminal();
+    let is_removed = |user: &volume::User| {
+        !slot::numbers(store, service).contains(&user.slot)
+            && store.tasks_of_slot(service.id, SlotKey::number(user.slot)).all(has_ended)
+    };
+    let is_unused = match service.spec.mode {
+        ref mode if mode.is_stopped() => store.tasks_of_service(service.id).all(has_ended),
+        ServiceMode::Replicated { .. } => source.task.is_none() && !users.is_empty() && users.iter().all(is_removed),
+        _ => false,
+    };
+    let is_idle = is_unused && users.iter().all(|user| user.service.id == service.id);
     is_idle.then(|| source.claim.as_ref().map_or(0, |claim| claim.generation))
+}
+
+/// True if a task may change files that count as unchanged since their last backup.
+fn has_woken(store: &Store, service: &Service, state: &BackupSchedule) -> bool {
+    let mut unchanged = state.items.iter().filter(|(_, item)| item.unchanged.is_some()).peekable();
+    if service.spec.mode.is_stopped() || unchanged.peek().is_none() {
+        return false;
+    }
+    let sources = store.options(service.id).backup().map(|settings| sources(store, service, settings)).unwrap_or_default();
+    unchanged.any(|(name, _)| sources.get(name).and_then(|source| idle_generation(store, service, name, source)).is_none())
 }
 
 /// True if a container of the service may be using the files of a source.
@@ -232,8 +251,7 @@ pub fn pending(store: &Store, now: Time) -> Vec<ServiceId> {
         let waiting = state.items.values().filter(|item| waits(item, now)).filter_map(|item| item.due);
         let becomes_overdue = |item: &&BackupItem| !item.is_overdue && item.overdue_at.is_some_and(|at| at <= now);
         let overdue = state.items.values().filter(becomes_overdue).filter_map(|item| item.overdue_at);
-        let has_woken = !service.spec.mode.is_stopped() && state.items.values().any(|item| item.unchanged.is_some());
-        let is_urgent = has_woken || awaits_first(store, service, state);
+        let is_urgent = has_woken(store, service, state) || awaits_first(store, service, state);
         let since = waiting.chain(next).chain(overdue).chain(is_urgent.then_some(now)).min()?;
         Some((since, service.spec.labels.get(STACK_LABEL).cloned(), service.id))
     };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use skep_plan::backups;
 use skep_plan::moving::{in_progress, restore};
-use skep_plan::volume::{Ties, tied, users};
+use skep_plan::volume::{Ties, User, tied, users};
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::moving::{MoveStep, OrderState, VolumeAction, VolumeMove, VolumeReport};
@@ -48,10 +48,16 @@ pub(super) fn scheduled(store: &Store, volume: &str, flag: &str) -> Result<(Arc<
     if let Some((_, service, node)) = store.services().filter_map(candidate).max_by_key(|found| found.0) {
         return Ok((service, node));
     }
-    let dump = users(store, volume).into_iter().find(|user| user.service.backup.is_some());
+    let users = users(store, volume).into_iter().filter(|user| user.service.backup.is_some());
+    let has_dumps = |user: &User| store.options(user.service.id).backup().is_some_and(|settings| settings.dump.is_some());
+    let (dumps, files): (Vec<User>, Vec<User>) = users.partition(has_dumps);
+    // A removed slot whose files are lost gets no further backups, but has the earlier ones.
+    if let Some(user) = files.into_iter().next() {
+        return Ok((user.service, None));
+    }
     Err(rpc(
         Code::NotFound,
-        match dump.as_ref().map(|user| &user.service.spec.name) {
+        match dumps.first().map(|user| &user.service.spec.name) {
             Some(name) => {
                 format!("the scheduled backups of {name} do not contain the files of {volume}: its dumps are {name}.dump")
             }

@@ -15,7 +15,7 @@ use crate::volume::{self, Ties};
 /// The files of a backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Source {
-    /// The task of the service that uses the files or tied ones, or runs the command. `None` while the service is stopped.
+    /// The task of the service that uses the files or tied ones, or runs the command. `None` while the service is stopped, and for a removed slot.
     pub task: Option<Arc<Task>>,
     /// The node with the files.
     pub node: Option<NodeId>,
@@ -68,7 +68,7 @@ impl Slot<'_> {
     }
 }
 
-/// Returns the slots with a task, running ones first. Without any, it returns those whose files the service has left.
+/// Returns the slots with a task, running ones first, and then those whose files the service has left.
 fn slots<'a>(store: &'a Store, service: &Service) -> Vec<Slot<'a>> {
     let mut tasks: Vec<&Arc<Task>> = store.tasks_of_service(service.id).filter(|task| task.is_desired()).collect();
     // During an update with `start-first`, a slot has two tasks.
@@ -78,7 +78,23 @@ fn slots<'a>(store: &'a Store, service: &Service) -> Vec<Slot<'a>> {
         return left.chain([Slot { number: 1, task: None, node: None }]).collect();
     }
     let node = |task: &Task| task.node.or(task.home.as_ref().map(|home| home.node));
-    tasks.into_iter().map(|task| Slot { number: task.slot, task: Some(task), node: node(task) }).collect()
+    let mut slots: Vec<Slot<'_>> =
+        tasks.iter().map(|task| Slot { number: task.slot, task: Some(task), node: node(task) }).collect();
+    if volume::is_numbered(store, service) {
+        let removed =
+            service.volume_nodes.iter().map(|(slot, _)| *slot).filter(|slot| tasks.iter().all(|task| task.slot != *slot));
+        let kept = removed.filter(|slot| has_its_files(store, service, *slot));
+        // The records name the nodes.
+        slots.extend(kept.map(|number| Slot { number, task: None, node: None }));
+    }
+    slots
+}
+
+/// True if the recorded files of a slot still exist. Users delete those of a removed slot, or its node, and need no alert about that.
+fn has_its_files(store: &Store, service: &Service, slot: u64) -> bool {
+    volume::names(store, service, slot).iter().filter_map(|name| store.volume(name)).all(|record| {
+        record.claim.files.origin().is_some() && store.node(record.holder).is_some() && !volume::is_missing(store, record)
+    })
 }
 
 /// Returns the tied volumes that a node holds in directories of Skep. They are backed up and restored together.

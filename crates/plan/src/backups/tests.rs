@@ -1,5 +1,7 @@
 //! Tests of scheduled backups, with tables of three nodes.
 
+mod idle;
+
 use skep_options::SCALE_MAX;
 use skep_options::ServiceOptions;
 use skep_options::backup::{DUMP, KEEP, SECRET, TO, ZONE};
@@ -252,37 +254,6 @@ fn next_service_of_a_volume_knows_its_latest_backup_in_the_same_target() {
     assert_eq!(item.last.map(|last| last.at), Some(at(3 * HOUR)));
     assert!(item.overdue_at > Some(at(30 * DAY)), "{item:?}");
     assert_eq!(inherited("/mnt/other"), None);
-}
-
-#[test]
-fn sleeping_service_is_backed_up_if_it_has_run_since_the_last_backup() {
-    let mut tables = Tables::new();
-    tables.service(1, spec("wiki", &[]), 0);
-    tables.record("wiki-data", 1);
-    tables.scale(1, 0);
-    let is_backed_up = |tables: &mut Tables, day: i64| {
-        tables.decide(day * DAY + 3 * HOUR);
-        let has_begun = tables.nodes() == [1];
-        tables.complete(day * DAY + 3 * HOUR + 1);
-        has_begun
-    };
-    assert_eq!([0, 1, 2, 3].map(|day| is_backed_up(&mut tables, day)), [true, false, false, false]);
-    assert_eq!(tables.problem(1), None);
-    // It wakes by day, and sleeps again at night.
-    tables.scale(1, 1);
-    tables.decide(3 * DAY + 12 * HOUR);
-    tables.scale(1, 0);
-    assert_eq!([4, 5].map(|day| is_backed_up(&mut tables, day)), [true, false]);
-    // A restore gives it other files.
-    tables.record("wiki-data", 1);
-    assert!(is_backed_up(&mut tables, 6));
-
-    tables.record("wiki-data", 1);
-    let mut node = Node::clone(tables.store.node(NodeId(1)).expect("exists"));
-    node.state = NodeState::Down;
-    tables.write(vec![Op::PutNode(Box::new(node))]);
-    assert_eq!([7, 8].map(|day| is_backed_up(&mut tables, day)), [false, false]);
-    assert_eq!(tables.problem(1).as_deref(), Some("the last backup of wiki-data is from 1970-01-07 03:00:00 UTC"));
 }
 
 #[test]
