@@ -12,6 +12,7 @@ pub(crate) mod schedule_json;
 pub(crate) mod service_logs;
 pub(crate) mod services;
 pub(crate) mod settings_json;
+pub(crate) mod slots;
 pub(crate) mod spec_read;
 pub(crate) mod spec_write;
 pub(crate) mod standby_json;

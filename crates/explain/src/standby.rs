@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use skep_options::standby::COPIES;
-use skep_types::volume_record::slot_numbers;
+use skep_types::volume_record::{MAX_SLOT, slot_numbers};
 use skep_units::date::{Moment, parse, split};
 
 use crate::scale::clock;
-use crate::{Names, fit, is_asleep, listed, local_volumes, text};
+use crate::{Names, fit, is_asleep, listed, slot_volumes, text};
 
 /// Time for which a failover is described, in nanoseconds: a week.
 const RECENT: Moment = 7 * 86_400_000_000_000;
@@ -113,15 +113,19 @@ pub fn without_standby(services: &[Value], nodes: &[Value]) -> Option<String> {
     let standbys = services.iter().flat_map(|service| rows(service, "Standbys"));
     let by_volume: BTreeMap<&str, &Value> =
         standbys.flat_map(|row| rows(row, "Volumes").filter_map(move |name| Some((name.as_str()?, row)))).collect();
+    let highest = by_volume.values().filter_map(|row| row["Slot"].as_u64()).max().unwrap_or(0).min(MAX_SLOT);
     let lacks = |service: &&Value| {
         // A sleeping service keeps its standby, but gets no new one.
         let has_kept = is_asleep(service) && rows(service, "Standbys").next().is_some();
         let running = service["ServiceStatus"]["RunningTasks"].as_u64().unwrap_or(0).max(has_kept.into());
         let own = rows(service, "Standbys").filter(|row| is_usable(service, row)).count() as u64;
-        own < wanted(service).min(running)
-            && local_volumes(&service["Spec"]["TaskTemplate"])
-                .iter()
-                .any(|name| by_volume.get(name).is_none_or(|row| !is_usable(service, row)))
+        let needed = wanted(service).min(running);
+        let is_copied = |slot: &u64| {
+            let names =
+                slot_volumes(&service["Spec"]["TaskTemplate"], text(service, "/ID"), text(service, "/Spec/Name"), *slot);
+            names.iter().all(|name| by_volume.get(name.as_str()).is_some_and(|row| is_usable(service, row)))
+        };
+        own < needed && ((1..=needed.max(highest)).filter(is_copied).count() as u64) < needed
     };
     let names: Vec<String> = services.iter().filter(lacks).map(|service| text(service, "/Spec/Name").to_owned()).collect();
     let first = names.first()?;
@@ -270,6 +274,18 @@ mod tests {
         let running = [&json!({"Slot": 1}), &json!({"Slot": 3})];
         let found = lines(&json!({"Spec": spec, "Standbys": standbys}), &running, &[], &Names::new([], &[]), 0);
         assert!(found.len() == 2 && found[1].starts_with("  db.3 has no standby: "), "{found:?}");
+    }
+
+    #[test]
+    fn slots_of_a_group_have_the_standbys_that_another_member_stores() {
+        let task = json!({"ContainerSpec": {"Mounts": [{"Type": "volume", "Source": "pg{{.Task.Slot}}"}]}});
+        let spec =
+            json!({"Name": "db", "Labels": {COPIES: "2"}, "Mode": {"Replicated": {"Replicas": 2}}, "TaskTemplate": task});
+        let with = |slots: &[u64]| {
+            let rows: Vec<Value> = slots.iter().map(|slot| json!({"Slot": slot, "Volumes": [format!("pg{slot}")]})).collect();
+            without_standby(&[json!({"Spec": spec, "ServiceStatus": {"RunningTasks": 2}}), json!({"Standbys": rows})], &[])
+        };
+        assert!(with(&[1, 5]).is_none() && with(&[5]).is_some());
     }
 
     #[test]

@@ -5,9 +5,10 @@
 
 mod directory;
 mod ends;
+mod sharing;
 mod step;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,14 +27,13 @@ use crate::placement::{can_run, lack_of_room, lasting_refusal, unfit_user};
 use crate::volume::{self, Ties, User, is_returning};
 use crate::{needs_no_update, slot};
 pub use ends::add_ends;
+use sharing::{passed_on, shared};
 pub use step::{PrimaryState, StandbyFacts, StandbyVerdict, judge_standby};
 
 /// Time after which a standby that is down is replaced. A reboot takes less, and a new standby needs all files.
 const REPLACE_AFTER: Duration = Duration::from_secs(600);
 /// Time for which a primary whose daemon has stopped is awaited. Its task is frozen, and the standby has every write.
 const RESTART: Duration = Duration::from_secs(10);
-/// Max failovers that a service remembers. A former primary of version 0.2.0 needs its entry when it returns.
-const MAX_FAILOVERS: usize = 32;
 /// Max length of an error in characters.
 const MAX_ERROR: usize = 300;
 
@@ -45,8 +45,8 @@ pub type StandbyReports = BTreeMap<NodeId, Vec<StandbyReport>>;
 pub fn orders(store: &Store) -> BTreeMap<NodeId, StandbyOrders> {
     let mut all: BTreeMap<NodeId, StandbyOrders> = BTreeMap::new();
     for service in store.with_standbys() {
-        let Some(&settings) = store.options(service.id).standby() else { continue };
         for standby in &service.standbys {
+            let Some(settings) = sharing::settings(store, service, standby) else { continue };
             let addr = store.node(standby.node).and_then(|node| node.dial_addr());
             for (node, is_primary) in [(standby.primary, true), (standby.node, false)] {
                 let (standby, service) = (standby.clone(), service.spec.name.clone());
@@ -288,14 +288,6 @@ fn is_moving(store: &Store, standby: &Standby) -> bool {
     standby.volumes.iter().any(|name| in_progress(store, name).is_some_and(|(_, state)| state.from == standby.primary))
 }
 
-/// Gives the standby of a removed slot to a remaining one with the same volumes, which would otherwise be unprotected until a new copy is
-/// complete.
-fn passed_on(service: &Service, standby: &Standby, slots: &BTreeSet<u64>) -> Standby {
-    let has_same = |slot: &&u64| slot_volumes(service, **slot) == slot_volumes(service, standby.slot);
-    let slot = slots.get(&standby.slot).or_else(|| slots.iter().find(has_same));
-    Standby { slot: slot.copied().unwrap_or(standby.slot), ..standby.clone() }
-}
-
 /// True if a standby is no longer needed, or should be on another node.
 fn is_obsolete(store: &Store, service: &Service, standby: &Standby, now: Time) -> bool {
     let own = slot_volumes(service, standby.slot);
@@ -334,18 +326,6 @@ fn is_obsolete(store: &Store, service: &Service, standby: &Standby, now: Time) -
         || (!ties.fit(node) && other().is_some_and(suits_all))
         || (ends_quorum(store, node) && other().is_some_and(keeps_quorum))
         || has_returned
-}
-
-/// Returns the standby that another service or slot keeps for the volumes of a slot. Two of them would grant leases for the same files.
-fn shared<'a>(store: &'a Store, service: &'a Service, slot: u64) -> Option<&'a Standby> {
-    let ties = volume::tied(store, volume::names(store, service, slot));
-    let others =
-        ties.users.iter().filter(|user| user.service.id != service.id).filter_map(|user| store.service(user.service.id));
-    let own = service.standbys.iter().filter(|standby| standby.slot != slot);
-    others
-        .flat_map(|other| &other.standbys)
-        .chain(own)
-        .find(|standby| standby.volumes.iter().any(|name| ties.volumes.contains(name)))
 }
 
 /// Returns a new standby for a slot whose task runs.
@@ -399,9 +379,8 @@ fn switch(store: &Store, service: &mut Service, standby: &Standby, copy: CopyAge
     let from = standby.primary;
     let to = standby.node;
     let now = transaction.time;
-    service.failovers.retain(|failover| (failover.slot, failover.from) != (slot, from));
-    service.failovers.push(Failover { id: standby.id, slot, from, to, at: now, copy, stays: false });
-    service.failovers.drain(..service.failovers.len().saturating_sub(MAX_FAILOVERS));
+    let failover = Failover { id: standby.id, slot, from, to, at: now, copy, stays: false };
+    sharing::note_failover(store, service, standby, &failover, transaction);
     service.volume_nodes.iter_mut().filter(|(other, _)| *other == slot).for_each(|(_, node)| *node = to);
     let mut changes = VolumeChanges::new(store);
     for record in records(store, standby) {
@@ -452,10 +431,11 @@ pub fn advance(
 ) -> Option<Transaction> {
     let mut transaction = Transaction::new(now, vec![(ObjectKey::Service(service.id), service.meta.version)], Vec::new());
     let mut next = Service { standbys: Vec::new(), ..service.clone() };
-    if let Some(&settings) = store.options(service.id).standby() {
+    if store.options(service.id).standby().is_some() {
         let slots = slot::numbers(store, service);
         let all: Vec<Standby> = service.standbys.iter().map(|standby| passed_on(service, standby, &slots)).collect();
         for old in all.iter().filter(|standby| !is_obsolete(store, service, standby, now)) {
+            let Some(settings) = sharing::settings(store, service, old) else { continue };
             let report = |node| reports.get(&node).and_then(|all| all.iter().find(|report| report.id == old.id));
             let facts = StandbyFacts {
                 primary: reported_state(store, old, report(old.primary), now),

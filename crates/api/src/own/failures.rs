@@ -16,6 +16,7 @@ use skep_types::spec::Availability;
 
 use super::{entry, forecast, swarm_volumes};
 use crate::error::Handled;
+use crate::swarm::slots::FilledSlots;
 use crate::swarm::{nodes, services, standby_json};
 use crate::{ApiState, body};
 
@@ -40,10 +41,12 @@ pub(crate) async fn failures(State(app): State<ApiState>) -> Handled {
     let has_routers = all.iter().any(|view| view.node.underlay.is_behind_router);
     let relay = if has_routers { app.cluster.status().await?.tunnel.relay.map(|id| id.to_string()) } else { None };
     let entry = sole_entry(&app).await;
-    let tasks = swarm_volumes::numbered_tasks(&app, &found).await?;
+    let filled = FilledSlots::of_numbered(&app, &found).await?;
     let describe = move || {
-        let services: Vec<Value> =
-            found.iter().map(|service| services::shown(&standby_json::with_shared(service, &[], &found), &[], false)).collect();
+        let services: Vec<Value> = found
+            .iter()
+            .map(|service| services::shown(&standby_json::with_shared(service, &filled, &found), &[], false))
+            .collect();
         let templates = forecast::templates(&services);
         let mut forecasts = BTreeMap::new();
         for (view, effects) in ready.iter().zip(&effects) {
@@ -52,8 +55,11 @@ pub(crate) async fn failures(State(app): State<ApiState>) -> Handled {
             forecasts.insert(view.node.id.to_string(), shown);
         }
         let nodes: Vec<Value> = all.iter().map(nodes::with_status).collect();
-        let volumes =
-            idle_volumes(&ready, &swarm_volumes::users(&found, &tasks), &skep_explain::volumes_with_standby(&services, &nodes));
+        let volumes = idle_volumes(
+            &ready,
+            &swarm_volumes::users(&found, &filled),
+            &skep_explain::volumes_with_standby(&services, &nodes),
+        );
         let losses = skep_explain::failures(&nodes, &services, &forecasts, &SoleNodes { images, relay, entry, volumes });
         Failures { nodes: losses, unchecked }
     };

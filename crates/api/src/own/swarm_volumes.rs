@@ -7,18 +7,18 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
 use serde_json::{Value, json};
-use skep_options::volume::{is_required, recorded_names};
+use skep_options::volume::is_required;
 use skep_own_api::volumes::{SwarmVolume, VolumeCopy};
-use skep_types::control::{ControlRequest, ControlResponse, NodeView, TaskSelection, TaskView};
+use skep_types::control::{ControlRequest, ControlResponse, NodeView};
 use skep_types::object::Service;
 use skep_types::stamp::{Admission, NodeVolumes};
-use skep_types::volume::on_node;
-use skep_types::volume_record::{MAX_SLOT, Remedy, VolumeRecord};
+use skep_types::volume_record::{Remedy, VolumeRecord};
 
 use crate::ApiState;
 use crate::error::Handled;
 use crate::swarm::cluster::unexpected;
-use crate::swarm::{nodes, services, tasks};
+use crate::swarm::slots::FilledSlots;
+use crate::swarm::{nodes, services};
 
 /// Lists the managers' records of volumes: which node has the files of each.
 ///
@@ -30,7 +30,7 @@ pub(crate) async fn list(State(app): State<ApiState>) -> Handled {
         ControlResponse::Cluster(cluster) => cluster,
         other => return Err(unexpected(&other)),
     };
-    let (users, copies) = (users(&services, &numbered_tasks(&app, &services).await?), copies(&nodes));
+    let (users, copies) = (users(&services, &FilledSlots::of_numbered(&app, &services).await?), copies(&nodes));
     let records = nodes.iter().flat_map(|view| view.node.volumes.values()).chain(&cluster.lost_volumes);
     let mut records: Vec<&VolumeRecord> = records.collect();
     records.sort_by_key(|record| &record.claim.name);
@@ -87,24 +87,11 @@ pub(crate) async fn nodes_with_files(State(app): State<ApiState>, Path(name): Pa
     Ok(Json(found).into_response())
 }
 
-/// Returns the tasks of the services whose slots have their own volumes. After a scale-down, only they tell which slots remain.
-pub(super) async fn numbered_tasks(app: &ApiState, services: &[Arc<Service>]) -> Handled<Vec<TaskView>> {
-    let numbered = services.iter().filter(|service| on_node(&service.spec.task.container).any(|name| name.contains("{{")));
-    let selection = TaskSelection { services: numbered.map(|service| service.id).collect(), ..TaskSelection::default() };
-    if selection.services.is_empty() { Ok(Vec::new()) } else { tasks::fetch(app, ControlRequest::SelectTasks(selection)).await }
-}
-
 /// Returns the services that mount each volume with a record.
-pub(super) fn users<'a>(services: &'a [Arc<Service>], tasks: &[TaskView]) -> BTreeMap<String, Vec<&'a Service>> {
-    let filled: BTreeSet<_> = tasks.iter().map(|view| (view.task.service, view.task.slot)).collect();
+pub(super) fn users<'a>(services: &'a [Arc<Service>], filled: &FilledSlots) -> BTreeMap<String, Vec<&'a Service>> {
     let mut users: BTreeMap<String, Vec<&Service>> = BTreeMap::new();
     for service in services {
-        let filled = filled.range((service.id, 0)..=(service.id, MAX_SLOT)).map(|(_, slot)| *slot);
-        let removed = service.volume_nodes.iter().map(|(slot, _)| *slot);
-        let slots = (0..=service.spec.mode.replicas().clamp(1, MAX_SLOT)).chain(filled).chain(removed);
-        let names: BTreeSet<String> =
-            slots.flat_map(|slot| recorded_names(service, &service.spec.task.container, slot)).collect();
-        names.into_iter().for_each(|name| users.entry(name).or_default().push(service));
+        filled.volumes(service).into_iter().for_each(|name| users.entry(name).or_default().push(service));
     }
     users
 }

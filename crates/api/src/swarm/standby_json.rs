@@ -11,7 +11,8 @@ use skep_types::object::Service;
 use skep_types::standby::{Failover, Standby};
 use skep_types::volume_record::{MAX_SLOT, slot_name, slot_numbers};
 
-use super::{nodes, services, tasks};
+use super::slots::FilledSlots;
+use super::{nodes, services};
 use crate::ApiState;
 use crate::error::Handled;
 
@@ -20,17 +21,17 @@ fn lacks_standby(service: &Service) -> bool {
     skep_options::standby::is_requested(&service.spec.labels) && (service.standbys.len() as u64) < service.spec.mode.replicas()
 }
 
-/// Returns the slots that should have a standby, and have none of their own. `filled` are those that are known to have a task.
-fn open_slots(service: &Service, filled: &[u64]) -> BTreeSet<u64> {
+/// Returns the slots that should have a standby, and have none of their own.
+fn open_slots(service: &Service, filled: &FilledSlots) -> BTreeSet<u64> {
     if !lacks_standby(service) {
         return BTreeSet::new();
     }
     let own: BTreeSet<u64> = service.standbys.iter().map(|standby| standby.slot).collect();
-    &slot_numbers(service.spec.mode.replicas().min(MAX_SLOT), own.iter().chain(filled).copied()) - &own
+    &slot_numbers(service.spec.mode.replicas().min(MAX_SLOT), own.iter().copied().chain(filled.numbers(service))) - &own
 }
 
 /// Returns a service with a standby for each slot that has one. The managers store that of shared volumes with only one of their users.
-pub(crate) fn with_shared(service: &Service, filled: &[u64], all: &[impl Borrow<Service>]) -> Service {
+pub(crate) fn with_shared(service: &Service, filled: &FilledSlots, all: &[impl Borrow<Service>]) -> Service {
     let mut shown = service.clone();
     let spec = &service.spec;
     let id = service.id.to_string();
@@ -67,8 +68,7 @@ pub(crate) async fn with_volumes(app: &ApiState, service: &Service, show: impl F
         return Ok(show(service));
     }
     let all = if lacks_standby(service) { services::fetch(app, ControlRequest::ListServices).await? } else { Vec::new() };
-    let tasks = if lacks_standby(service) { tasks::of_service(app, service.id).await? } else { Vec::new() };
-    let filled: Vec<u64> = tasks.iter().filter(|view| view.task.is_desired()).map(|view| view.task.slot).collect();
+    let filled = FilledSlots::of(app, [service.id].into()).await?;
     let nodes = nodes::fetch(app, ControlRequest::ListNodes).await?;
     let cluster = app.cluster.info().await.cluster;
     let apart = nodes.iter().flat_map(|view| view.node.volumes.values()).filter(|record| record.apart.contains(&service.id));
@@ -81,9 +81,10 @@ pub(crate) async fn with_volumes(app: &ApiState, service: &Service, show: impl F
     };
     shown["LeftDirectories"] = mounted.iter().filter_map(left).collect();
     let closed = all().filter(|node| !node.accepts_tasks());
-    let away = closed.flat_map(|node| mounted.iter().filter_map(|name| node.volumes.get(*name)));
-    let lost =
-        cluster.iter().flat_map(|cluster| &cluster.lost_volumes).filter(|record| mounted.contains(record.claim.name.as_str()));
+    let names: BTreeSet<String> =
+        filled.volumes(service).into_iter().chain(mounted.iter().map(|name| (*name).to_owned())).collect();
+    let away = closed.flat_map(|node| names.iter().filter_map(|name| node.volumes.get(name)));
+    let lost = cluster.iter().flat_map(|cluster| &cluster.lost_volumes).filter(|record| names.contains(&record.claim.name));
     let away = away.chain(lost).filter(|record| !record.apart.contains(&service.id));
     shown["AwayVolumes"] = away.map(|record| json!({"Volume": record.claim.name, "Holder": record.holder})).collect();
     shown["UnrelatedFiles"] =

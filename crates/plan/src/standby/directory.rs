@@ -21,8 +21,11 @@ const MAX_COPIED: u64 = 1_000_000_000;
 /// Returns the failover that has made a node the holder of a volume, unless a user has done that.
 fn failover(store: &Store, name: &str, primary: NodeId) -> Option<Failover> {
     let since = store.volume(name).filter(|record| record.holder == primary).map(|record| record.since);
-    let is_it = |failover: &&Failover| failover.to == primary && Some(failover.at) == since && !failover.stays;
-    volume::users(store, name).iter().find_map(|user| user.service.failovers.iter().find(is_it).cloned())
+    let is_it = |failover: &&Failover| failover.to == primary && Some(failover.at) == since;
+    let users = volume::tied(store, [name.to_owned()]).users;
+    let mut all = users.iter().flat_map(|user| &user.service.failovers).filter(is_it);
+    // Each user has a record of it, but only one notes that the return has failed.
+    if all.clone().any(|failover| failover.stays) { None } else { all.next().cloned() }
 }
 
 /// Returns the node to whose directories some volumes return.

@@ -275,6 +275,24 @@ fn each_slot_gets_a_standby_on_a_node_that_is_not_outdated() {
     assert_eq!(all, [(vec!["pg1".to_owned()], used[1]), (vec!["pg2".to_owned()], used[0])]);
 }
 
+#[test]
+fn shared_standby_has_the_settings_of_all_users_and_each_learns_of_its_failover() {
+    let mut w = Testbed::protected_with(3, |spec| drop(spec.labels.insert(MAX_AGE.into(), "1h".into())));
+    let mut other = ServiceSpec { name: "other".into(), mode: ServiceMode::Replicated { replicas: 1 }, ..empty_spec() };
+    with_standby(&mut other, "pg");
+    other.labels.extend([(INTERVAL.into(), "3s".into()), (FREEZE.into(), "2s".into())]);
+    w.service_of(ServiceId(S.0 + 1), other);
+    w.follow(&StandbyReports::new());
+    let old = w.standby();
+    let times = orders(&w.store)[&old.primary].duties[0].times;
+    assert_eq!((times.interval.as_secs(), times.freeze.as_secs()), (3, 2));
+    w.mark(old.primary, NodeState::Down);
+    // Above the default of the other service.
+    w.request(old.node, StepRequest::TakeOver, 600);
+    w.request(old.node, StepRequest::Switch, 600);
+    assert_eq!(w.store.services().map(|service| service.failovers.len()).collect::<Vec<_>>(), [1, 1]);
+}
+
 impl Testbed {
     /// Six replicas with standbys. The first two share a node, so an even spread would remove one of them.
     fn six_protected(volume: &'static str, shares: bool) -> Self {

@@ -195,12 +195,15 @@ fn advice_of_why_removes_the_files_that_prevent_a_standby() {
 fn why_names_the_lost_volume_of_a_stopped_service() {
     needs!();
     let Some((bed, [home, _])) = hosts(&["skep.volume.wait=forever"]) else { return skip("needs the static busybox") };
-    let _ = skep(&bed, "service scale db=0").ok();
+    let numbered = format!("--name numbered --constraint node.hostname=={home} --mount src=part{{{{.Task.Slot}}}},dst=/data");
+    let _ = skep(&bed, &format!("service create --quiet --stop-grace-period 0s {numbered} busybox sleep 100000")).ok();
+    let _ = skep(&bed, "service scale db=0 numbered=0").ok();
     bed.power_off(home);
     bed.await_text("manager", "skep why db", "which is down. The next task waits for it.");
     let _ = skep(&bed, &format!("host rm --lost --force {home}")).ok();
     bed.await_text("manager", "skep why db", "Its volume pg was on a node that is now removed");
-    bed.await_text("manager", "skep why", "on a node that is down or removed: db");
+    bed.await_text("manager", "skep why", "on a node that is down or removed: db, numbered");
+    bed.await_text("manager", "skep why numbered", "Its volume part1 was on a node that is now removed");
 }
 
 #[test]

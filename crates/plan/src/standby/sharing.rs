@@ -1,0 +1,79 @@
+//! Standbys with several users: the slots and services that share its volumes or a group. Any one of them stores it, so that choice must
+//! have no effect on the others.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use skep_options::standby::{FREEZE, MAX_AGE, StandbySettings};
+use skep_state::{ObjectKey, Op, Store, Transaction};
+use skep_types::object::Service;
+use skep_types::standby::{CopyTimes, Failover, Standby};
+
+use crate::moving::slot_volumes;
+use crate::volume::{self, User};
+
+/// Max failovers that a service remembers. A former primary of version 0.2.0 needs its entry when it returns.
+const MAX_FAILOVERS: usize = 32;
+
+/// Returns the standby that another service or slot keeps for the volumes of a slot. Two of them would grant leases for the same files.
+pub(super) fn shared<'a>(store: &'a Store, service: &'a Service, slot: u64) -> Option<&'a Standby> {
+    let ties = volume::tied(store, volume::names(store, service, slot));
+    let others =
+        ties.users.iter().filter(|user| user.service.id != service.id).filter_map(|user| store.service(user.service.id));
+    let own = service.standbys.iter().filter(|standby| standby.slot != slot);
+    others
+        .flat_map(|other| &other.standbys)
+        .chain(own)
+        .find(|standby| standby.volumes.iter().any(|name| ties.volumes.contains(name)))
+}
+
+/// Gives the standby of a removed slot to a remaining one with the same volumes, which would otherwise be unprotected until a new copy is
+/// complete.
+pub(super) fn passed_on(service: &Service, standby: &Standby, slots: &BTreeSet<u64>) -> Standby {
+    let has_same = |slot: &&u64| slot_volumes(service, **slot) == slot_volumes(service, standby.slot);
+    let slot = slots.get(&standby.slot).or_else(|| slots.iter().find(has_same));
+    Standby { slot: slot.copied().unwrap_or(standby.slot), ..standby.clone() }
+}
+
+/// Returns one slot of each other service that relies on a standby.
+fn others(store: &Store, service: &Service, standby: &Standby) -> Vec<User> {
+    let users = volume::tied(store, standby.volumes.iter().cloned()).users.into_iter().rev();
+    let relies = |user: &User| user.service.id != service.id && store.options(user.service.id).standby().is_some();
+    users.filter(relies).map(|user| (user.service.id, user)).collect::<BTreeMap<_, _>>().into_values().collect()
+}
+
+/// Returns the settings that suit all users of a standby: the shortest interval, so that none loses more than it was told, and the lowest
+/// limits among those that have the label. `None` if the service that stores it no longer requests one.
+pub(super) fn settings(store: &Store, service: &Service, standby: &Standby) -> Option<StandbySettings> {
+    let of = |service: &Service| {
+        let lacks = |label| !service.spec.labels.contains_key(label);
+        Some((*store.options(service.id).standby()?, lacks(FREEZE), lacks(MAX_AGE)))
+    };
+    let mut all = vec![of(service)?];
+    all.extend(others(store, service, standby).iter().filter_map(|user| of(&user.service)));
+    let interval = all.iter().map(|(one, ..)| one.times.interval).min()?;
+    let (frozen, ..) = all.iter().min_by_key(|(one, is_default, _)| (*is_default, one.times.freeze))?;
+    let (aged, ..) = all.iter().min_by_key(|(one, _, is_default)| (*is_default, one.max_age))?;
+    Some(StandbySettings { times: CopyTimes { interval, ..frozen.times }, max_age: aged.max_age })
+}
+
+/// Records a failover with each user of its standby, because all of them have lost the same changes. The caller stores `service`.
+pub(super) fn note_failover(
+    store: &Store,
+    service: &mut Service,
+    standby: &Standby,
+    failover: &Failover,
+    transaction: &mut Transaction,
+) {
+    let note = |service: &mut Service, slot: u64| {
+        service.failovers.retain(|old| (old.slot, old.from) != (slot, failover.from));
+        service.failovers.push(Failover { slot, ..failover.clone() });
+        service.failovers.drain(..service.failovers.len().saturating_sub(MAX_FAILOVERS));
+    };
+    note(service, standby.slot);
+    for user in others(store, service, standby) {
+        let mut other = Service::clone(&user.service);
+        note(&mut other, user.slot);
+        transaction.reads.push((ObjectKey::Service(other.id), other.meta.version));
+        transaction.ops.push(Op::PutService(Box::new(other)));
+    }
+}
