@@ -99,18 +99,21 @@ pub(in crate::commands) async fn carry_out(
     }
 }
 
+/// Returns the error for a move or restore that the managers no longer know. They store the latest one of a service with that service.
+pub(super) fn vanished(what: &str) -> Failure {
+    Failure::new(format!(
+        "the {what} has no result: its service was removed, or a later move or restore has replaced it. To see where the files are: skep \
+         volume ls --swarm --all"
+    ))
+}
+
 /// Shows the progress until the move with this ID has ended.
 async fn follow(client: &Client, path: &str, id: &str, names: &Names, screen: &mut Screen) -> Result<(), Failure> {
     let mut answered = Instant::now();
     loop {
         match client.get_as::<MoveStatus>(path).await {
-            Ok(state) if state.id != id => {
-                screen.end()?;
-                let volumes = state.volumes.join(", ");
-                return Err(Failure::new(format!(
-                    "a later move or restore of {volumes} has replaced this one: see skep volume ls --swarm"
-                )));
-            }
+            Ok(state) if state.id != id => return screen.end().and(Err(vanished("move"))),
+            Err(ClientError::Refused { status: 404, .. }) => return screen.end().and(Err(vanished("move"))),
             Ok(state) => {
                 answered = Instant::now();
                 let row = row(&state, names);

@@ -53,6 +53,13 @@ pub(super) async fn prune(app: &App, matches: &Matches) -> Result<u8, Failure> {
                 reclaimed += copy.volume.size.unwrap_or(0);
                 print(&format!("Deleted {}\n", describe(copy)))?;
             }
+            // The source of a move puts its files aside a moment after the command has ended.
+            Err(ClientError::Refused { status: 404, .. }) => {
+                failures.push(Failure::new(format!(
+                    "delete {}: it was put aside or deleted meanwhile: repeat the command",
+                    describe(copy)
+                )));
+            }
             Err(error) => failures.push(Failure::new(format!("delete {}: {error}", describe(copy)))),
         }
     }

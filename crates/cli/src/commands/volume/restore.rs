@@ -269,7 +269,8 @@ async fn watch(app: &App, path: &str, id: &str, chosen: &BackupWork, screen: &mu
     let mut sent = None;
     loop {
         match app.unversioned().get_as::<MoveStatus>(path).await {
-            Ok(state) if state.id != id => return Err(Failure::new("another move or restore of the volume has begun")),
+            Ok(state) if state.id != id => return screen.end().and(Err(super::moving::vanished("restore"))),
+            Err(ClientError::Refused { status: 404, .. }) => return screen.end().and(Err(super::moving::vanished("restore"))),
             Ok(state) if state.step == "done" => return screen.end(),
             Ok(state) if state.step == "cancelled" => {
                 screen.end()?;
