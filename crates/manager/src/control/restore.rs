@@ -93,7 +93,11 @@ impl Job {
         let holder = record.map(|record| record.holder).filter(|_| ties.is_some());
         let ties = ties.unwrap_or_default();
         let node = match request.node.as_str() {
-            "" => default_node(store, request, record.map(|record| record.holder).or(made_on), &ties)?,
+            "" => {
+                // The next task starts with its other volumes, and would not find this one elsewhere.
+                let beside = || tied(store, [volume.clone()]).volumes.iter().find_map(|name| Some(store.volume(name)?.holder));
+                default_node(store, request, record.map(|record| record.holder).or_else(beside).or(made_on), &ties)?
+            }
             name => lookup::node(store, name)?,
         };
         let host = &node.description.hostname;

@@ -210,3 +210,29 @@ fn restore_is_completed_without_its_client_and_its_leader() {
     end(&container);
     assert_eq!(shop.rows(), "good");
 }
+
+#[test]
+fn volume_of_a_removed_slot_is_restored_beside_the_other_ones_of_its_task() {
+    needs!();
+    let Some(shop) = Shop::start() else { return skip("needs the static busybox") };
+    let mounts = ["--mount", "src=data{{.Task.Slot}},dst=/data", "--mount", "src=wal{{.Task.Slot}},dst=/wal"];
+    let program = ["--replicas", "2", "busybox", "sh", "-c", "echo start >> /data/rows; echo start >> /wal/rows; sleep 100000"];
+    let _ = shop.create("db", &shop.target.display().to_string(), &[&mounts[..], &program].concat()).ok();
+    shop.bed.await_running("manager", "db", 2);
+    shop.await_backup("db", "data2");
+    let _ = shop.run("service scale db=1").ok();
+    let holder = shop.run("volume ls --swarm --filter name=data2 --format {{.Node}}").ok();
+    wait("the removal", || {
+        let run = shop.run(&format!("volume rm --force --node {holder} data2"));
+        that(run.code == 0, run.err)
+    });
+    wait("the end of its backups", || that(shop.backups("db")["data2"].is_null(), shop.backups("db")));
+    shop.end_backups("db");
+    let restored = shop.run("volume restore --yes data2").ok();
+    assert!(restored.contains(&format!("restored on {holder}")), "{restored}");
+    let _ = shop.run("service scale db=2").ok();
+    wait("both starts", || {
+        let rows = shop.run("service exec db.2 cat /data/rows");
+        that(rows.out.lines().count() == 2, format!("{rows:?}"))
+    });
+}
