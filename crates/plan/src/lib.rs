@@ -36,6 +36,7 @@ pub mod expiry;
 mod forecast;
 mod global;
 mod group;
+pub mod heirs;
 mod job;
 pub mod moving;
 mod node_down;

@@ -27,6 +27,7 @@ use crate::placement::{can_run, lack_of_room, lasting_refusal, unfit_user};
 use crate::volume::{self, Ties, User, is_returning};
 use crate::{needs_no_update, slot};
 pub use ends::add_ends;
+pub(crate) use sharing::other_users;
 use sharing::{passed_on, shared};
 pub use step::{PrimaryState, StandbyFacts, StandbyVerdict, judge_standby};
 
@@ -429,6 +430,9 @@ pub fn advance(
     now: Time,
     ids: &mut dyn FnMut() -> u128,
 ) -> Option<Transaction> {
+    if let Some(transaction) = sharing::hand_on(store, service, now) {
+        return Some(transaction);
+    }
     let mut transaction = Transaction::new(now, vec![(ObjectKey::Service(service.id), service.meta.version)], Vec::new());
     let mut next = Service { standbys: Vec::new(), ..service.clone() };
     if store.options(service.id).standby().is_some() {

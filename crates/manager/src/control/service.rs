@@ -305,7 +305,9 @@ pub(crate) async fn remove(shared: &Shared, target: &str) -> Result<ControlRespo
             let ops = delete(store, &old, now)?;
             // Clients remove the services of a stack concurrently. One of the requests must see that it is the last, and delete the history.
             let sibling = history::sibling(store, &old).map(|other| (ObjectKey::Service(other.id), other.meta.version));
-            Ok((Transaction::new(now, sibling.into_iter().collect(), ops), ()))
+            let mut transaction = Transaction::new(now, sibling.into_iter().collect(), ops);
+            skep_plan::heirs::Heirs::of_removed(store, &old, now).add_to(&mut transaction);
+            Ok((transaction, ()))
         })
         .await?;
     Ok(ControlResponse::Done)

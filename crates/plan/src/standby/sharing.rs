@@ -5,10 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use skep_options::standby::{FREEZE, MAX_AGE, StandbySettings};
 use skep_state::{ObjectKey, Op, Store, Transaction};
+use skep_types::Time;
 use skep_types::object::Service;
 use skep_types::standby::{CopyTimes, Failover, Standby};
 
+use super::needs_node;
+use crate::heirs::Heirs;
 use crate::moving::slot_volumes;
+use crate::slot;
 use crate::volume::{self, User};
 
 /// Max failovers that a service remembers. A former primary of version 0.2.0 needs its entry when it returns.
@@ -34,11 +38,30 @@ pub(super) fn passed_on(service: &Service, standby: &Standby, slots: &BTreeSet<u
     Standby { slot: slot.copied().unwrap_or(standby.slot), ..standby.clone() }
 }
 
-/// Returns one slot of each other service that relies on a standby.
-fn others(store: &Store, service: &Service, standby: &Standby) -> Vec<User> {
+/// Returns one slot of each other service with volumes in a standby.
+pub(crate) fn other_users(store: &Store, service: &Service, standby: &Standby) -> Vec<User> {
     let users = volume::tied(store, standby.volumes.iter().cloned()).users.into_iter().rev();
-    let relies = |user: &User| user.service.id != service.id && store.options(user.service.id).standby().is_some();
+    let has_files =
+        |user: &User| volume::names(store, &user.service, user.slot).iter().any(|name| standby.volumes.contains(name));
+    let relies = |user: &User| user.service.id != service.id && has_files(user);
     users.filter(relies).map(|user| (user.service.id, user)).collect::<BTreeMap<_, _>>().into_values().collect()
+}
+
+/// Returns the transaction that gives the standbys which a service no longer needs to others that do. `None` if there are none.
+pub(super) fn hand_on(store: &Store, service: &Service, now: Time) -> Option<Transaction> {
+    let (mut heirs, slots) = (Heirs::default(), slot::numbers(store, service));
+    let is_needed = |standby: &Standby| {
+        store.options(service.id).standby().is_some() && needs_node(store, service, passed_on(service, standby, &slots).slot)
+    };
+    let stays = |standby: &&Standby| is_needed(standby) || !heirs.take_standby(store, service, standby);
+    let standbys: Vec<Standby> = service.standbys.iter().filter(stays).cloned().collect();
+    if standbys.len() == service.standbys.len() {
+        return None;
+    }
+    let reads = vec![(ObjectKey::Service(service.id), service.meta.version)];
+    let mut transaction = Transaction::new(now, reads, vec![Op::PutService(Box::new(Service { standbys, ..service.clone() }))]);
+    heirs.add_to(&mut transaction);
+    Some(transaction)
 }
 
 /// Returns the settings that suit all users of a standby: the shortest interval, so that none loses more than it was told, and the lowest
@@ -49,7 +72,7 @@ pub(super) fn settings(store: &Store, service: &Service, standby: &Standby) -> O
         Some((*store.options(service.id).standby()?, lacks(FREEZE), lacks(MAX_AGE)))
     };
     let mut all = vec![of(service)?];
-    all.extend(others(store, service, standby).iter().filter_map(|user| of(&user.service)));
+    all.extend(other_users(store, service, standby).iter().filter_map(|user| of(&user.service)));
     let interval = all.iter().map(|(one, ..)| one.times.interval).min()?;
     let (frozen, ..) = all.iter().min_by_key(|(one, is_default, _)| (*is_default, one.times.freeze))?;
     let (aged, ..) = all.iter().min_by_key(|(one, _, is_default)| (*is_default, one.max_age))?;
@@ -70,7 +93,7 @@ pub(super) fn note_failover(
         service.failovers.drain(..service.failovers.len().saturating_sub(MAX_FAILOVERS));
     };
     note(service, standby.slot);
-    for user in others(store, service, standby) {
+    for user in other_users(store, service, standby) {
         let mut other = Service::clone(&user.service);
         note(&mut other, user.slot);
         transaction.reads.push((ObjectKey::Service(other.id), other.meta.version));
