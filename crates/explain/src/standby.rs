@@ -32,10 +32,10 @@ fn wanted(service: &Value) -> u64 {
     if is_requested(service) { replicas.max(is_asleep(service).into()) } else { 0 }
 }
 
-/// Returns the slots that should have a standby.
+/// Returns the slots that should have a standby, or have followed that of another service.
 fn slots(service: &Value, running: &[&Value]) -> BTreeSet<u64> {
     if !is_requested(service) {
-        return BTreeSet::new();
+        return rows(service, "Failovers").filter_map(|row| row["Slot"].as_u64()).collect();
     }
     let known = running.iter().copied().chain(rows(service, "Standbys"));
     slot_numbers(wanted(service), known.filter_map(|row| row["Slot"].as_u64()))
@@ -202,6 +202,7 @@ pub(crate) fn lines(service: &Value, running: &[&Value], nodes: &[Value], names:
                 lines.extend(host.and_then(|host| blocked(service, standby, host, names)));
                 lines.extend(quorum(&task, standby, nodes, names));
             }
+            None if !is_requested(service) => {}
             None if is_asleep(service) => lines.push(format!("  {task} has no standby. It can get one when it runs again")),
             None if last.is_some_and(|row| is_within(row, CHOOSING)) && rows(service, "UnrelatedFiles").next().is_none() => {
                 lines.push(format!("  {task} has no standby yet. It gets a new one shortly, if another node can run it"));
@@ -263,6 +264,8 @@ mod tests {
         let later = lines(&service, &[&json!({"Slot": 1, "NodeID": "node1"})], &nodes[1..], &names, now);
         assert!(later[0].contains("because a node that is now removed failed"), "{later:?}");
         assert_eq!(later[1], "  db.1 has since moved to node1");
+        let follower = of(&json!({"Spec": {"Name": "side"}, "Failovers": service["Failovers"]}));
+        assert!(matches!(&follower[..], [line] if line.starts_with("  side.1 moved to its standby")), "{follower:?}");
         (service["Spec"]["Mode"]["Replicated"]["Replicas"], service["Scale"]) = (json!(0), json!({"Asleep": true}));
         assert_eq!(lines(&service, &[], &nodes, &names, now)[1], "  db.1 has no standby. It can get one when it runs again");
     }

@@ -2,10 +2,11 @@
 //! managers' objects, which contain the records.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use skep_options::VOLUME_WAIT;
-use skep_options::standby::is_requested;
+use skep_options::standby::{MAX_AGE, is_requested, span};
 use skep_options::volume::{is_required, recorded_names};
+use skep_options::{ServiceOptions, VOLUME_WAIT};
 use skep_plan::constraint::fits_all;
 use skep_plan::moving::slot_volumes;
 use skep_types::object::{Node, Service};
@@ -13,6 +14,8 @@ use skep_types::volume_record::MAX_SLOT;
 
 /// Max warnings of one kind.
 const MAX_WARNINGS: usize = 3;
+/// Time from the failure of a node until its lease has ended, and the managers have decided.
+const TAKEOVER: Duration = Duration::from_secs(15);
 
 fn recorded(service: &Service) -> BTreeSet<String> {
     let slots = if service.spec.mode.is_job() { 0..=0 } else { 1..=service.spec.mode.replicas().clamp(1, MAX_SLOT) };
@@ -50,7 +53,17 @@ pub fn volume_warnings(service: &Service, all: &[&Service], nodes: &[&Node]) -> 
              {second} one task, or another volume"
         ))
     });
-    left.chain(split.take(MAX_WARNINGS)).collect()
+    left.chain(split.take(MAX_WARNINGS)).chain(short_max_age(service)).collect()
+}
+
+/// Warns about a limit that a copy can exceed before its standby may take over.
+fn short_max_age(service: &Service) -> Option<String> {
+    let settings = *ServiceOptions::parse(&service.spec).standby()?;
+    let needed = settings.times.interval.saturating_add(TAKEOVER);
+    (settings.max_age < needed).then(|| {
+        let name = &service.spec.name;
+        format!("the standby of {name} may not take over: its copy also ages until a failure is certain. Set {MAX_AGE} to at least {}", span(needed))
+    })
 }
 
 #[cfg(test)]
@@ -84,6 +97,13 @@ mod tests {
             let protected = service(2, "other", 1, ("skep.volume.wait", "forever"));
             assert!(volume_warnings(&db, &[&db, &protected], &[&node])[0].starts_with(&expected));
         }
+    }
+
+    #[test]
+    fn limit_of_the_age_must_leave_time_for_a_takeover() {
+        let mut db = service(1, "db", 1, ("skep.volume.copies", "2"));
+        db.spec.labels.insert(MAX_AGE.to_owned(), "65s".to_owned());
+        assert!(volume_warnings(&db, &[&db], &[])[0].ends_with("to at least 1m15s"));
     }
 
     #[test]

@@ -98,7 +98,8 @@ pub(crate) fn earlier_backups(remedies: &[Value], service: &Value) -> Option<Str
 /// Returns the way to the copy of a standby that has ended, for example with `stack stop`. Only its node knows about it, and it is usually
 /// newer than the last backup.
 pub(crate) fn kept_copy(remedies: &[Value], service: &Value) -> Option<String> {
-    let has_ended = crate::standby::is_requested(service) && service["Standbys"].is_null();
+    let is_incomplete = crate::standby::rows(service, "Standbys").any(|standby| standby["State"] == "outdated");
+    let has_ended = crate::standby::is_requested(service) && (service["Standbys"].is_null() || is_incomplete);
     let gives_up_files = |first: &&Value| has_ended && matches!(text(first, "/Kind"), "restore" | "use");
     let volume = text(remedies.first().filter(gives_up_files)?, "/Volume");
     Some(format!(
@@ -388,6 +389,8 @@ mod tests {
         assert!(first("use", &service).unwrap_or_default().contains("skep volume restore pg"));
         let stopped = json!({"Spec": {"Labels": {skep_options::standby::COPIES: "2"}}});
         let hint = |service| kept_copy(&[json!({"Kind": "restore", "Volume": "pg"})], service);
+        let renewed = json!({"Spec": stopped["Spec"], "Standbys": [{"State": "outdated"}]});
+        assert!(hint(&renewed).is_some());
         assert!(hint(&stopped).unwrap_or_default().contains("--kept ID pg") && hint(&service).is_none());
         assert_eq!((first("restore", &service), first("use", &Value::Null)), (None, None));
     }
