@@ -81,6 +81,18 @@ fn default_node(store: &Store, request: &BackupRequest, home: Option<NodeId>, ti
     ranked.filter(is_ready).min_by_key(rank).cloned().ok_or_else(|| refused("no node is ready".to_owned()))
 }
 
+/// Returns the node on which the next task would create a volume without a record: that of its other volumes, or else its former one.
+fn awaited_on<'a>(store: &'a Store, volume: &str) -> Option<&'a Arc<Node>> {
+    if store.volume(volume).is_some() {
+        return None;
+    }
+    let ties = tied(store, [volume.to_owned()]);
+    let beside = ties.volumes.iter().filter_map(|name| Some(store.volume(name)?.holder));
+    let former = |user: &User| user.service.volume_nodes.iter().find(|(slot, _)| *slot == user.slot).map(|(_, node)| *node);
+    let node = store.node(beside.chain(ties.users.iter().filter_map(former)).next()?)?;
+    (node.accepts_tasks() && ties.fit(node)).then_some(node)
+}
+
 impl Job {
     fn new(store: &Store, request: &BackupRequest) -> Result<Self, ControlError> {
         let volume = &request.volume;
@@ -94,9 +106,8 @@ impl Job {
         let ties = ties.unwrap_or_default();
         let node = match request.node.as_str() {
             "" => {
-                // The next task starts with its other volumes, and would not find this one elsewhere.
-                let beside = || tied(store, [volume.clone()]).volumes.iter().find_map(|name| Some(store.volume(name)?.holder));
-                default_node(store, request, record.map(|record| record.holder).or_else(beside).or(made_on), &ties)?
+                let home = record.map(|record| record.holder).or_else(|| Some(awaited_on(store, volume)?.id)).or(made_on);
+                default_node(store, request, home, &ties)?
             }
             name => lookup::node(store, name)?,
         };
@@ -179,6 +190,18 @@ pub(super) async fn answer(shared: &Shared, request: &BackupRequest) -> Result<C
                 }
                 Reading::ToVolume if job.holder.is_some() => {
                     return Err(refused("a service uses the volume: try again".to_owned()));
+                }
+                // Only before the work begins: its files then count for the next task.
+                Reading::ToVolume if id.is_none() => {
+                    if let Some(node) = awaited_on(&store, &request.volume).filter(|node| node.id != job.node.id) {
+                        let volume = &request.volume;
+                        let there = node.name();
+                        let here = job.node.name();
+                        return Err(refused(format!(
+                            "the next task of {volume} starts on {there}, and would not find it on {here}: restore it without --node, \
+                             and move it while the task runs"
+                        )));
+                    }
                 }
                 _ => {}
             }

@@ -228,6 +228,7 @@ fn volume_of_a_removed_slot_is_restored_beside_the_other_ones_of_its_task() {
     });
     wait("the end of its backups", || that(shop.backups("db")["data2"].is_null(), shop.backups("db")));
     shop.end_backups("db");
+    shop.run("volume restore --yes --node manager data2").fails(&format!("the next task of data2 starts on {holder}"));
     let restored = shop.run("volume restore --yes data2").ok();
     assert!(restored.contains(&format!("restored on {holder}")), "{restored}");
     let _ = shop.run("service scale db=2").ok();
