@@ -34,12 +34,18 @@ impl Heirs {
     #[must_use]
     pub fn of_removed(store: &Store, old: &Service, now: Time) -> Self {
         let mut heirs = Self::of_standbys(store, old);
-        // Backups that the service's own labels request end with it.
-        let mut labels = old.spec.labels.keys().filter(|label| label.starts_with(BACKUP));
-        if old.backup.is_some() && labels.all(|label| has_added(&old.spec.labels, label)) {
-            for name in volume::names(store, old, 1) {
-                heirs.take_backups(store, old, &name, now);
-            }
+        let ties = volume::tied(store, volume::names(store, old, 1));
+        // Backups that the labels of a service request are its own matter.
+        let is_of_swarm = |service: &&Service| {
+            let mut labels = service.spec.labels.keys().filter(|label| label.starts_with(BACKUP));
+            service.backup.is_some() && labels.all(|label| has_added(&service.spec.labels, label))
+        };
+        let others = ties.users.iter().map(|user| &*user.service).filter(|service| service.id != old.id);
+        let Some(model) = [old].into_iter().chain(others).find(is_of_swarm) else { return heirs };
+        // The remaining services may no longer be tied to each other.
+        let mut after = store.clone();
+        if after.stage(&Op::DeleteService(old.id), now).is_ok() {
+            ties.volumes.iter().for_each(|name| heirs.take_backups(&after, model, name, now));
         }
         heirs
     }
@@ -61,23 +67,23 @@ impl Heirs {
         true
     }
 
-    /// Gives the backups of a volume to another service of the stack, unless one has labels for backups.
-    fn take_backups(&mut self, store: &Store, old: &Service, volume: &str, now: Time) {
-        let mut users = volume::users(store, volume);
-        users.retain(|user| user.service.id != old.id);
-        if users.iter().any(|user| self.current(user).spec.labels.keys().any(|label| label.starts_with(BACKUP))) {
+    /// Gives a user of a volume the backups of `model` in the same stack, unless a tied service has labels for backups.
+    fn take_backups(&mut self, store: &Store, model: &Service, volume: &str, now: Time) {
+        let users = volume::users(store, volume);
+        let tied = volume::tied(store, [volume.to_owned()]).users;
+        if tied.iter().any(|user| self.current(user).spec.labels.keys().any(|label| label.starts_with(BACKUP))) {
             return;
         }
         let with_backups = |user: &User| {
             let mut heir = self.current(user).clone();
-            let labels = old.spec.labels.iter().filter(|(label, _)| label.starts_with(BACKUP));
+            let labels = model.spec.labels.iter().filter(|(label, _)| label.starts_with(BACKUP));
             labels.for_each(|(label, value)| add(&mut heir.spec.labels, label, value));
             let settings = ServiceOptions::parse(&heir.spec).backup.ok()??;
-            backups::revise(store, Some(&settings), None, &mut heir, old.backup.as_ref()?.zone.clone(), now);
+            backups::revise(store, Some(&settings), None, &mut heir, model.backup.as_ref()?.zone.clone(), now);
             Some(heir)
         };
         let is_sibling = |user: &&User| {
-            user.service.spec.labels.get(STACK_LABEL) == old.spec.labels.get(STACK_LABEL) && !user.service.spec.mode.is_job()
+            user.service.spec.labels.get(STACK_LABEL) == model.spec.labels.get(STACK_LABEL) && !user.service.spec.mode.is_job()
         };
         let heir = users.iter().filter(is_sibling).filter_map(with_backups).min_by(|a, b| a.spec.name.cmp(&b.spec.name));
         self.0.extend(heir.map(|heir| (heir.id, heir)));

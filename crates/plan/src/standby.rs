@@ -297,6 +297,7 @@ fn is_obsolete(store: &Store, service: &Service, standby: &Standby, now: Time) -
         || own.iter().any(|name| !standby.volumes.contains(name))
         || volume::names(store, service, standby.slot).iter().any(is_elsewhere)
         || holds_any(store, standby.node, &standby.volumes)
+        || (sharing::keeps_others_waiting(store, service, standby) && primary_state(store, standby, now) == PrimaryState::Ready)
     {
         return true;
     }
@@ -339,9 +340,14 @@ fn begin(store: &Store, service: &Service, slot: u64, now: Time, ids: &mut dyn F
     if shared(store, service, slot).is_some() {
         return None;
     }
+    let volumes = volumes(store, service, slot, primary).0;
+    // It may be stored with a service that is no longer tied to this one. Two takeovers would replace each other's files.
+    let others = store.with_standbys().filter(|other| other.id != service.id).flat_map(|other| &other.standbys);
+    if others.filter(|other| other.primary == primary).any(|other| other.volumes.iter().any(|name| volumes.contains(name))) {
+        return None;
+    }
     let node = choose(store, service, slot, primary)?;
     let id = MoveId(ids());
-    let volumes = volumes(store, service, slot, primary).0;
     let step = StandbyStep::Outdated;
     Some(Standby { id, slot, volumes, primary, node, version: 1, step, since: now, error: None, accepted_age: None })
 }

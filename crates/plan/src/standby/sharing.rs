@@ -38,6 +38,17 @@ pub(super) fn passed_on(service: &Service, standby: &Standby, slots: &BTreeSet<u
     Standby { slot: slot.copied().unwrap_or(standby.slot), ..standby.clone() }
 }
 
+/// True if a standby has volumes of services that are no longer tied to its slot. They get their own standby only after its end.
+pub(super) fn keeps_others_waiting(store: &Store, service: &Service, standby: &Standby) -> bool {
+    let own = slot_volumes(service, standby.slot);
+    let mut further = standby.volumes.iter().filter(|name| !own.contains(*name)).peekable();
+    if further.peek().is_none() {
+        return false;
+    }
+    let ties = volume::tied(store, volume::names(store, service, standby.slot));
+    further.any(|name| !ties.volumes.contains(name) && !volume::users(store, name).is_empty())
+}
+
 /// Returns one slot of each other service with volumes in a standby.
 pub(crate) fn other_users(store: &Store, service: &Service, standby: &Standby) -> Vec<User> {
     let users = volume::tied(store, standby.volumes.iter().cloned()).users.into_iter().rev();

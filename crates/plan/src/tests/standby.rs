@@ -1,5 +1,7 @@
 //! Tests that tasks get standbys, and continue there when their node fails.
 
+mod sharing;
+
 use std::time::Duration;
 
 use skep_options::ServiceOptions;
@@ -273,73 +275,6 @@ fn each_slot_gets_a_standby_on_a_node_that_is_not_outdated() {
     let mut all: Vec<_> = w.standbys().into_iter().map(|standby| (standby.volumes, standby.node.0)).collect();
     all.sort();
     assert_eq!(all, [(vec!["pg1".to_owned()], used[1]), (vec!["pg2".to_owned()], used[0])]);
-}
-
-#[test]
-fn shared_standby_has_the_settings_of_all_users_and_each_learns_of_its_failover() {
-    let mut w = Testbed::protected_with(3, |spec| drop(spec.labels.insert(MAX_AGE.into(), "1h".into())));
-    let mut other = ServiceSpec { name: "other".into(), mode: ServiceMode::Replicated { replicas: 1 }, ..empty_spec() };
-    with_standby(&mut other, "pg");
-    other.labels.extend([(INTERVAL.into(), "3s".into()), (FREEZE.into(), "2s".into())]);
-    w.service_of(OTHER, other);
-    w.follow(&StandbyReports::new());
-    let old = w.standby();
-    let times = orders(&w.store)[&old.primary].duties[0].times;
-    assert_eq!((times.interval.as_secs(), times.freeze.as_secs()), (3, 2));
-    w.mark(old.primary, NodeState::Down);
-    // Above the default of the other service.
-    w.request(old.node, StepRequest::TakeOver, 600);
-    w.request(old.node, StepRequest::Switch, 600);
-    assert_eq!(w.store.services().map(|service| service.failovers.len()).collect::<Vec<_>>(), [1, 1]);
-}
-
-const OTHER: ServiceId = ServiceId(S.0 + 1);
-
-impl Testbed {
-    /// Adds a second service with the volume. It has no labels for backups.
-    fn add_other(&mut self) {
-        let mut other = ServiceSpec { name: "other".into(), mode: ServiceMode::Replicated { replicas: 1 }, ..empty_spec() };
-        with_standby(&mut other, "pg");
-        self.service_of(OTHER, other);
-        self.follow(&StandbyReports::new());
-    }
-}
-
-#[test]
-fn shared_standby_outlasts_the_stop_or_the_label_of_the_service_that_stores_it() {
-    let edits: [fn(&mut ServiceSpec); 2] =
-        [|spec| spec.mode = ServiceMode::Replicated { replicas: 0 }, |spec| drop(spec.labels.remove(COPIES))];
-    for edit in edits {
-        let mut w = Testbed::protected(3);
-        w.add_other();
-        let old = w.standby();
-        w.update(edit);
-        w.follow(&StandbyReports::new());
-        let other = w.store.service(OTHER).unwrap();
-        assert_eq!((w.standbys(), &other.standbys[..]), (vec![], &[old][..]));
-        assert!(advance(&w.store, other, &StandbyReports::new(), w.now, &mut || 0).is_none());
-    }
-}
-
-#[test]
-fn removed_service_leaves_its_standby_and_the_backups_of_the_swarm_to_another_one() {
-    use skep_options::backup::{BACKUP, SECRET, TO};
-    for is_of_swarm in [true, false] {
-        let mut w = Testbed::protected(3);
-        w.add_other();
-        let mut old = Service { backup: Some(Box::default()), ..Service::clone(w.store.service(S).unwrap()) };
-        old.spec.labels.extend((!is_of_swarm).then(|| (BACKUP.into(), "@daily".into())));
-        for (label, value) in [(BACKUP, "@daily"), (TO, "/mnt/nas"), (SECRET, "key")] {
-            skep_options::protect::add(&mut old.spec.labels, label, value);
-        }
-        let mut removal = Transaction::new(w.now, vec![], vec![Op::DeleteService(S)]);
-        crate::heirs::Heirs::of_removed(&w.store, &old, w.now).add_to(&mut removal);
-        w.write(removal.ops);
-        let heir = w.store.service(OTHER).unwrap();
-        assert_eq!(heir.standbys, old.standbys);
-        let is_due = heir.backup.as_ref().is_some_and(|state| state.next.is_some());
-        assert_eq!((is_due, w.store.options(OTHER).backup().is_some()), (is_of_swarm, is_of_swarm));
-    }
 }
 
 impl Testbed {

@@ -1,0 +1,124 @@
+//! Standbys and backups of volumes that several services use.
+
+use skep_options::backup::{BACKUP, SECRET, TO};
+use skep_options::protect;
+
+use super::*;
+use crate::heirs::Heirs;
+
+#[test]
+fn shared_standby_has_the_settings_of_all_users_and_each_learns_of_its_failover() {
+    let mut w = Testbed::protected_with(3, |spec| drop(spec.labels.insert(MAX_AGE.into(), "1h".into())));
+    let mut other = ServiceSpec { name: "other".into(), mode: ServiceMode::Replicated { replicas: 1 }, ..empty_spec() };
+    with_standby(&mut other, "pg");
+    other.labels.extend([(INTERVAL.into(), "3s".into()), (FREEZE.into(), "2s".into())]);
+    w.service_of(OTHER, other);
+    w.follow(&StandbyReports::new());
+    let old = w.standby();
+    let times = orders(&w.store)[&old.primary].duties[0].times;
+    assert_eq!((times.interval.as_secs(), times.freeze.as_secs()), (3, 2));
+    w.mark(old.primary, NodeState::Down);
+    // Above the default of the other service.
+    w.request(old.node, StepRequest::TakeOver, 600);
+    w.request(old.node, StepRequest::Switch, 600);
+    assert_eq!(w.store.services().map(|service| service.failovers.len()).collect::<Vec<_>>(), [1, 1]);
+}
+
+const OTHER: ServiceId = ServiceId(S.0 + 1);
+
+impl Testbed {
+    /// Adds a second service with the volume. It has no labels for backups.
+    fn add_other(&mut self) {
+        let mut other = ServiceSpec { name: "other".into(), mode: ServiceMode::Replicated { replicas: 1 }, ..empty_spec() };
+        with_standby(&mut other, "pg");
+        self.service_of(OTHER, other);
+        self.follow(&StandbyReports::new());
+    }
+}
+
+#[test]
+fn shared_standby_outlasts_the_stop_or_the_label_of_the_service_that_stores_it() {
+    let edits: [fn(&mut ServiceSpec); 2] =
+        [|spec| spec.mode = ServiceMode::Replicated { replicas: 0 }, |spec| drop(spec.labels.remove(COPIES))];
+    for edit in edits {
+        let mut w = Testbed::protected(3);
+        w.add_other();
+        let old = w.standby();
+        w.update(edit);
+        w.follow(&StandbyReports::new());
+        let other = w.store.service(OTHER).unwrap();
+        assert_eq!((w.standbys(), &other.standbys[..]), (vec![], &[old][..]));
+        assert!(advance(&w.store, other, &StandbyReports::new(), w.now, &mut || 0).is_none());
+    }
+}
+
+#[test]
+fn removed_service_leaves_its_standby_and_the_backups_of_the_swarm_to_another_one() {
+    for is_of_swarm in [true, false] {
+        let mut w = Testbed::protected(3);
+        w.add_other();
+        let mut old = Service { backup: Some(Box::default()), ..Service::clone(w.store.service(S).unwrap()) };
+        old.spec.labels.extend((!is_of_swarm).then(|| (BACKUP.into(), "@daily".into())));
+        for (label, value) in [(BACKUP, "@daily"), (TO, "/mnt/nas"), (SECRET, "key")] {
+            protect::add(&mut old.spec.labels, label, value);
+        }
+        let mut removal = Transaction::new(w.now, vec![], vec![Op::DeleteService(S)]);
+        Heirs::of_removed(&w.store, &old, w.now).add_to(&mut removal);
+        w.write(removal.ops);
+        let heir = w.store.service(OTHER).unwrap();
+        assert_eq!(heir.standbys, old.standbys);
+        let is_due = heir.backup.as_ref().is_some_and(|state| state.next.is_some());
+        assert_eq!((is_due, w.store.options(OTHER).backup().is_some()), (is_of_swarm, is_of_swarm));
+    }
+}
+
+const LINK: ServiceId = ServiceId(S.0 + 2);
+
+impl Testbed {
+    /// The database with `pg`, another service with `logs`, and a third one that ties them with both volumes.
+    fn linked() -> Self {
+        let mut w = Self::protected(3);
+        for (id, name, volumes) in [(LINK, "link", &["pg", "logs"][..]), (OTHER, "other", &["logs"])] {
+            let mut spec = ServiceSpec { name: name.into(), mode: ServiceMode::Replicated { replicas: 1 }, ..empty_spec() };
+            with_standby(&mut spec, "");
+            let mount = |name: &&str| Mount { source: (*name).into(), target: format!("/{name}"), ..Mount::default() };
+            spec.task.container.mounts = volumes.iter().map(mount).collect();
+            w.service_of(id, spec);
+            (0..2).for_each(|_| w.follow(&StandbyReports::new()));
+        }
+        assert_eq!(w.standby().volumes, ["logs", "pg"]);
+        w
+    }
+}
+
+#[test]
+fn services_that_a_removal_unties_keep_their_backups() {
+    let mut w = Testbed::linked();
+    let mut db = Service { backup: Some(Box::default()), ..Service::clone(w.store.service(S).unwrap()) };
+    for (label, value) in [(BACKUP, "@daily"), (TO, "/mnt/nas"), (SECRET, "key")] {
+        protect::add(&mut db.spec.labels, label, value);
+    }
+    w.write(vec![Op::PutService(Box::new(db))]);
+    let mut removal = Transaction::new(w.now, vec![], vec![Op::DeleteService(LINK)]);
+    Heirs::of_removed(&w.store, w.store.service(LINK).unwrap(), w.now).add_to(&mut removal);
+    w.write(removal.ops);
+    assert!(w.store.options(OTHER).backup().is_some());
+}
+
+#[test]
+fn untied_service_gets_its_own_standby_only_after_the_shared_one_has_ended() {
+    let mut w = Testbed::linked();
+    w.write(vec![Op::DeleteService(LINK)]);
+    w.settle();
+    // The service that stores the standby does not run.
+    let mut task = Task::clone(w.store.tasks_of_service(S).find(|task| task.is_desired()).unwrap());
+    task.status.state = TaskState::Failed;
+    w.write(vec![Op::PutTask(Box::new(task))]);
+    let next = |w: &Testbed, id| advance(&w.store, w.store.service(id).unwrap(), &StandbyReports::new(), w.now, &mut || 7);
+    assert!(next(&w, OTHER).is_none());
+    for id in [S, OTHER] {
+        let step = next(&w, id).unwrap();
+        w.write(step.ops);
+    }
+    assert_eq!((w.standbys(), &w.store.service(OTHER).unwrap().standbys[0].volumes[..]), (vec![], &["logs".to_owned()][..]));
+}
