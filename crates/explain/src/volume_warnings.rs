@@ -10,24 +10,31 @@ use skep_options::{ServiceOptions, VOLUME_WAIT};
 use skep_plan::constraint::fits_all;
 use skep_plan::moving::slot_volumes;
 use skep_types::object::{Node, Service};
-use skep_types::volume_record::MAX_SLOT;
+use skep_types::volume_record::{MAX_SLOT, slot_numbers};
 
 /// Max warnings of one kind.
 const MAX_WARNINGS: usize = 3;
 /// Time from the failure of a node until its lease has ended, and the managers have decided.
 const TAKEOVER: Duration = Duration::from_secs(15);
 
-fn recorded(service: &Service) -> BTreeSet<String> {
-    let slots = if service.spec.mode.is_job() { 0..=0 } else { 1..=service.spec.mode.replicas().clamp(1, MAX_SLOT) };
-    slots.flat_map(|slot| recorded_names(service, &service.spec.task.container, slot)).collect()
+fn recorded(service: &Service, filled: Vec<u64>) -> BTreeSet<String> {
+    let mode = &service.spec.mode;
+    let slots = if mode.is_job() { [0].into() } else { slot_numbers(mode.replicas().clamp(1, MAX_SLOT), filled) };
+    slots.into_iter().flat_map(|slot| recorded_names(service, &service.spec.task.container, slot)).collect()
 }
 
-/// Returns the warnings for a service that was created or updated. `all` are all services.
+/// Returns the warnings for a service that was created or updated. `all` are all services, and `filled` gives the slots in which one
+/// of them has tasks.
 #[must_use]
-pub fn volume_warnings(service: &Service, all: &[&Service], nodes: &[&Node]) -> Vec<String> {
-    let (name, own) = (&service.spec.name, recorded(service));
+pub fn volume_warnings(
+    service: &Service,
+    all: &[&Service],
+    nodes: &[&Node],
+    filled: impl Fn(&Service) -> Vec<u64>,
+) -> Vec<String> {
+    let (name, own) = (&service.spec.name, recorded(service, filled(service)));
     let others: Vec<(&Service, BTreeSet<String>)> =
-        all.iter().filter(|other| other.id != service.id).map(|other| (*other, recorded(other))).collect();
+        all.iter().filter(|other| other.id != service.id).map(|other| (*other, recorded(other, filled(other)))).collect();
     let excluded = nodes.iter().filter(|node| !fits_all(&service.spec.task.placement.constraints, node));
     let held = excluded.flat_map(|node| node.volumes.values().map(move |record| (&node.description.hostname, record)));
     let left = held.filter(|(_, record)| own.contains(&record.claim.name) && !record.apart.contains(&service.id));
@@ -44,8 +51,9 @@ pub fn volume_warnings(service: &Service, all: &[&Service], nodes: &[&Node]) -> 
         format!("the constraints of {name} exclude {host}, which has the volume {volume}: {effect}")
     });
     // A standby copies the files of one node, so tasks with their own files on several nodes cannot follow it.
-    let pairs = others.iter().flat_map(|(other, names)| [(service, &own, *other, names), (*other, names, service, &own)]);
-    let split = pairs.filter(|(first, ..)| is_requested(&first.spec.labels)).filter_map(|(first, copied, second, following)| {
+    let pairs = others.iter().flat_map(|(other, names)| [(service, &own, *other), (*other, names, service)]);
+    let split = pairs.filter(|(first, ..)| is_requested(&first.spec.labels)).filter_map(|(first, copied, second)| {
+        let following = recorded_names(second, &second.spec.task.container, 1);
         let volume = slot_volumes(second, 1).into_iter().find(|name| copied.contains(name) && !following.contains(name))?;
         let (first, second) = (&first.spec.name, &second.spec.name);
         Some(format!(
@@ -83,19 +91,33 @@ mod tests {
         Service::new(ServiceId(id), spec, Time(1))
     }
 
-    #[test]
-    fn constraint_that_excludes_the_holder_is_named() {
+    fn holder(volume: &str) -> Node {
         let mut node = Node::new(NodeId(1), Role::Worker, Availability::Active);
         "node1".clone_into(&mut node.description.hostname);
-        let claim = VolumeClaim { name: "pg".to_owned(), generation: 1, files: ClaimedFiles::Any };
-        node.volumes.insert("pg".to_owned(), VolumeRecord { claim, holder: node.id, since: Time(1), apart: BTreeSet::new() });
+        let claim = VolumeClaim { name: volume.to_owned(), generation: 1, files: ClaimedFiles::Any };
+        node.volumes.insert(volume.to_owned(), VolumeRecord { claim, holder: node.id, since: Time(1), apart: BTreeSet::new() });
+        node
+    }
+
+    #[test]
+    fn only_the_volumes_of_the_slots_that_run_are_named() {
+        let mut db = service(1, "db", 2, ("skep.volume.wait", "forever"));
+        "pg-{{.Task.Slot}}".clone_into(&mut db.spec.task.container.mounts[0].source);
+        db.spec.task.placement.constraints = vec!["node.hostname==node2".to_owned()];
+        let count = |volume| volume_warnings(&db, &[&db], &[&holder(volume)], |_| vec![1, 3]).len();
+        assert_eq!(["pg-1", "pg-2", "pg-3"].map(count), [1, 0, 1]);
+    }
+
+    #[test]
+    fn constraint_that_excludes_the_holder_is_named() {
+        let node = holder("pg");
         for (wait, effect) in [("forever", "db waits until the files have moved"), ("2m", "db starts elsewhere without")] {
             let mut db = service(1, "db", 1, ("skep.volume.wait", wait));
-            assert_eq!(volume_warnings(&db, &[&db], &[&node]), [""; 0]);
+            assert_eq!(volume_warnings(&db, &[&db], &[&node], |_| vec![1]), [""; 0]);
             db.spec.task.placement.constraints = vec!["node.hostname==node2".to_owned()];
             let expected = format!("the constraints of db exclude node1, which has the volume pg: {effect}");
             let protected = service(2, "other", 1, ("skep.volume.wait", "forever"));
-            assert!(volume_warnings(&db, &[&db, &protected], &[&node])[0].starts_with(&expected));
+            assert!(volume_warnings(&db, &[&db, &protected], &[&node], |_| vec![1])[0].starts_with(&expected));
         }
     }
 
@@ -103,7 +125,7 @@ mod tests {
     fn limit_of_the_age_must_leave_time_for_a_takeover() {
         let mut db = service(1, "db", 1, ("skep.volume.copies", "2"));
         db.spec.labels.insert(MAX_AGE.to_owned(), "65s".to_owned());
-        assert!(volume_warnings(&db, &[&db], &[])[0].ends_with("to at least 1m15s"));
+        assert!(volume_warnings(&db, &[&db], &[], |_| vec![1])[0].ends_with("to at least 1m15s"));
     }
 
     #[test]
@@ -111,7 +133,7 @@ mod tests {
         let db = service(1, "db", 1, ("skep.volume.copies", "2"));
         for (replicas, count) in [(1, 0), (2, 1)] {
             let web = service(2, "web", replicas, ("a", "b"));
-            assert_eq!([&db, &web].map(|changed| volume_warnings(changed, &[&db, &web], &[]).len()), [count; 2]);
+            assert_eq!([&db, &web].map(|changed| volume_warnings(changed, &[&db, &web], &[], |_| vec![1]).len()), [count; 2]);
         }
     }
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use skep_options::ServiceOptions;
-use skep_options::backup::BACKUP;
+use skep_options::backup::{BACKUP, first_label};
 use skep_options::protect::{add, has_added};
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::history::STACK_LABEL;
@@ -34,7 +34,7 @@ impl Heirs {
     #[must_use]
     pub fn of_removed(store: &Store, old: &Service, now: Time) -> Self {
         let mut heirs = Self::of_standbys(store, old);
-        let ties = volume::tied(store, volume::names(store, old, 1));
+        let ties = volume::tied(store, volume::slots(store, old).into_iter().flat_map(|slot| volume::names(store, old, slot)));
         // Backups that the labels of a service request are its own matter.
         let is_of_swarm = |service: &&Service| {
             let mut labels = service.spec.labels.keys().filter(|label| label.starts_with(BACKUP));
@@ -71,7 +71,7 @@ impl Heirs {
     fn take_backups(&mut self, store: &Store, model: &Service, volume: &str, now: Time) {
         let users = volume::users(store, volume);
         let tied = volume::tied(store, [volume.to_owned()]).users;
-        if tied.iter().any(|user| self.current(user).spec.labels.keys().any(|label| label.starts_with(BACKUP))) {
+        if tied.iter().any(|user| first_label(&self.current(user).spec.labels).is_some()) {
             return;
         }
         let with_backups = |user: &User| {
@@ -91,9 +91,12 @@ impl Heirs {
 
     /// Adds their changes to a transaction. It fails if one of them is removed at the same time.
     pub fn add_to(self, transaction: &mut Transaction) {
-        for heir in self.0.into_values() {
-            transaction.reads.push((ObjectKey::Service(heir.id), heir.meta.version));
-            transaction.ops.push(Op::PutService(Box::new(heir)));
-        }
+        self.0.into_values().for_each(|heir| add_change(transaction, heir));
     }
+}
+
+/// Adds the next state of a service to a transaction, which then fails if the service changes before it.
+pub(crate) fn add_change(transaction: &mut Transaction, service: Service) {
+    transaction.reads.push((ObjectKey::Service(service.id), service.meta.version));
+    transaction.ops.push(Op::PutService(Box::new(service)));
 }

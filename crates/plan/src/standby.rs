@@ -8,7 +8,7 @@ mod ends;
 mod sharing;
 mod step;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -289,11 +289,11 @@ fn is_moving(store: &Store, standby: &Standby) -> bool {
     standby.volumes.iter().any(|name| in_progress(store, name).is_some_and(|(_, state)| state.from == standby.primary))
 }
 
-/// True if a standby is no longer needed, or should be on another node.
-fn is_obsolete(store: &Store, service: &Service, standby: &Standby, now: Time) -> bool {
+/// True if a standby is no longer needed, or should be on another node. `slots` are those of the service.
+fn is_obsolete(store: &Store, service: &Service, slots: &BTreeSet<u64>, standby: &Standby, now: Time) -> bool {
     let own = slot_volumes(service, standby.slot);
     let is_elsewhere = |name: &String| store.volume(name).is_some_and(|record| record.holder != standby.primary);
-    if !slot::numbers(store, service).contains(&standby.slot)
+    if !slots.contains(&standby.slot)
         || own.iter().any(|name| !standby.volumes.contains(name))
         || volume::names(store, service, standby.slot).iter().any(is_elsewhere)
         || holds_any(store, standby.node, &standby.volumes)
@@ -408,7 +408,7 @@ pub(crate) fn expected_failover(store: &Store, now: Time) -> Option<(Transaction
         standby.step == StandbyStep::Current
             && standby.error.is_none()
             && store.node(standby.primary).is_some_and(|node| node.state == NodeState::Down)
-            && !is_obsolete(store, service, standby, now)
+            && !is_obsolete(store, service, &slot::numbers(store, service), standby, now)
             && can_take_over(store, service, standby)
     })?;
     let mut next = Service::clone(service);
@@ -436,15 +436,15 @@ pub fn advance(
     now: Time,
     ids: &mut dyn FnMut() -> u128,
 ) -> Option<Transaction> {
-    if let Some(transaction) = sharing::hand_on(store, service, now) {
+    let slots = slot::numbers(store, service);
+    if let Some(transaction) = sharing::hand_on(store, service, &slots, now) {
         return Some(transaction);
     }
     let mut transaction = Transaction::new(now, vec![(ObjectKey::Service(service.id), service.meta.version)], Vec::new());
     let mut next = Service { standbys: Vec::new(), ..service.clone() };
     if store.options(service.id).standby().is_some() {
-        let slots = slot::numbers(store, service);
         let all: Vec<Standby> = service.standbys.iter().map(|standby| passed_on(service, standby, &slots)).collect();
-        for old in all.iter().filter(|standby| !is_obsolete(store, service, standby, now)) {
+        for old in all.iter().filter(|standby| !is_obsolete(store, service, &slots, standby, now)) {
             let Some(settings) = sharing::settings(store, service, old) else { continue };
             let report = |node| reports.get(&node).and_then(|all| all.iter().find(|report| report.id == old.id));
             let facts = StandbyFacts {

@@ -35,7 +35,7 @@ pub use records::record_at;
 pub(crate) use records::{adopt, claim, disputed_by, follow_reports, forget_left, record_found};
 pub(crate) use returned::follow_return;
 pub use ties::{Ties, User, names, needed_on, tied, users};
-pub(crate) use ties::{is_held, names_of, slots, wait, with_group};
+pub(crate) use ties::{is_held, names_of, other_users, slots, wait, with_group};
 
 pub(crate) fn has_volumes(service: &Service) -> bool {
     on_node(&service.spec.task.container).next().is_some()

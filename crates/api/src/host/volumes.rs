@@ -123,7 +123,7 @@ pub(crate) async fn remove(
         ended.retain(|container| users(std::slice::from_ref(container), &volume) > 0);
         // A container of the swarm socket has a task but no service, and belongs to its user.
         let is_ended_task = |container: &ContainerInfo| {
-            // A task can end before its start. If it only waits for that, the managers name its service below.
+            // A task can end before its start. If it only waits for that, the managers name its service below, unless the user insists.
             let has_ended =
                 container.state == ContainerState::Exited || container.state == ContainerState::Created && is_of_swarm(&volume);
             container.config.labels.contains_key("com.docker.swarm.service.id") && has_ended

@@ -322,9 +322,11 @@ async fn volume_warnings(app: &ApiState, spec: &ServiceSpec) -> Option<Vec<Strin
         true => Vec::new(),
         false => super::nodes::fetch(app, ControlRequest::ListNodes).await.ok()?,
     };
+    let filled = super::slots::FilledSlots::of_numbered(app, &services).await.ok()?;
     let services: Vec<&Service> = services.iter().map(|service| &**service).collect();
     let service = services.iter().find(|service| service.spec.name == spec.name)?;
-    Some(skep_explain::volume_warnings(service, &services, &nodes.iter().map(|view| &*view.node).collect::<Vec<_>>()))
+    let nodes: Vec<_> = nodes.iter().map(|view| &*view.node).collect();
+    Some(skep_explain::volume_warnings(service, &services, &nodes, |service| filled.numbers(service).collect()))
 }
 
 /// Returns the warnings about a restored spec. The request for a rollback contains the spec that it replaces.

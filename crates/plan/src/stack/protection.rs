@@ -88,6 +88,12 @@ pub(super) fn plan(store: &Store, services: &mut [StackService], applies: &dyn F
         if with_backups.is_empty() {
             with_backups.extend(members.first());
         }
+        for spec in members.iter().map(|position| &services[*position].spec) {
+            let makers = with_backups.iter().map(|position| &services[*position].spec);
+            let backups = settings.target.and_then(|_| backups_ended_by(makers, spec)).map(PlacementCause::NoBackups);
+            let standby = standby_ended_by(specs(), spec).map(|cause| PlacementCause::NoStandby(Some(cause)));
+            plan.placements.extend(backups.into_iter().chain(standby).map(|cause| (spec.name.clone(), cause)));
+        }
         for position in members {
             let spec = &mut services[position].spec;
             let name = spec.name.clone();
@@ -110,6 +116,34 @@ pub(super) fn plan(store: &Store, services: &mut [StackService], applies: &dyn F
             plan.placements.extend(cause.map(|cause| (name, PlacementCause::NoStandby(cause))));
         }
     }
+}
+
+/// Names the label of another service because of which some volumes of a service get no backups. `makers` are those with such labels.
+fn backups_ended_by<'a>(makers: impl Iterator<Item = &'a ServiceSpec>, spec: &ServiceSpec) -> Option<String> {
+    let (mut rest, mut cause) = (volumes(spec), None);
+    for maker in makers {
+        let label = if backup::is_off(&maker.labels) {
+            format!("{}=off", backup::BACKUP)
+        } else if maker.labels.contains_key(backup::DUMP) {
+            rest = &rest - &volumes(maker);
+            backup::DUMP.to_owned()
+        } else {
+            return None;
+        };
+        cause
+            .get_or_insert_with(|| format!("{label} of {} also applies to it. Give it its own {}", maker.name, backup::BACKUP));
+    }
+    cause.filter(|_cause| !rest.is_empty() && backup::first_label(&spec.labels).is_none())
+}
+
+/// Names the label of another service of its group because of which a service gets no standby.
+fn standby_ended_by<'a>(group: impl Iterator<Item = &'a ServiceSpec>, spec: &ServiceSpec) -> Option<String> {
+    let labelled: Vec<&ServiceSpec> = group.filter(|other| other.labels.contains_key(standby::COPIES)).collect();
+    if spec.labels.contains_key(standby::COPIES) || labelled.iter().any(|other| standby::is_requested(&other.labels)) {
+        return None;
+    }
+    let label = standby::COPIES;
+    labelled.first().map(|other| format!("{label} of {} also applies to it. Give it {label}=2", other.name))
 }
 
 fn backup_labels<'a>(spec: &ServiceSpec, target: Target<'a>) -> Vec<(&'static str, &'a str)> {

@@ -1,18 +1,17 @@
 //! Standbys with several users: the slots and services that share its volumes or a group. Any one of them stores it, so that choice must
 //! have no effect on the others.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use skep_options::standby::{FREEZE, MAX_AGE, StandbySettings};
-use skep_state::{ObjectKey, Op, Store, Transaction};
+use skep_state::{Store, Transaction};
 use skep_types::Time;
 use skep_types::object::Service;
 use skep_types::standby::{CopyTimes, Failover, Standby};
 
 use super::needs_node;
-use crate::heirs::Heirs;
+use crate::heirs::{Heirs, add_change};
 use crate::moving::slot_volumes;
-use crate::slot;
 use crate::volume::{self, User};
 
 /// Max failovers that a service remembers. A former primary of version 0.2.0 needs its entry when it returns.
@@ -51,26 +50,26 @@ pub(super) fn keeps_others_waiting(store: &Store, service: &Service, standby: &S
 
 /// Returns one slot of each other service with volumes in a standby.
 pub(crate) fn other_users(store: &Store, service: &Service, standby: &Standby) -> Vec<User> {
-    let users = volume::tied(store, standby.volumes.iter().cloned()).users.into_iter().rev();
-    let has_files =
-        |user: &User| volume::names(store, &user.service, user.slot).iter().any(|name| standby.volumes.contains(name));
-    let relies = |user: &User| user.service.id != service.id && has_files(user);
-    users.filter(relies).map(|user| (user.service.id, user)).collect::<BTreeMap<_, _>>().into_values().collect()
+    let mut users: Vec<User> =
+        standby.volumes.iter().flat_map(|name| volume::other_users(store, name, Some(service.id))).collect();
+    users.sort_by_key(|user| (user.service.id, user.slot));
+    users.dedup_by_key(|user| user.service.id);
+    users
 }
 
 /// Returns the transaction that gives the standbys which a service no longer needs to others that do. `None` if there are none.
-pub(super) fn hand_on(store: &Store, service: &Service, now: Time) -> Option<Transaction> {
-    let (mut heirs, slots) = (Heirs::default(), slot::numbers(store, service));
+pub(super) fn hand_on(store: &Store, service: &Service, slots: &BTreeSet<u64>, now: Time) -> Option<Transaction> {
+    let mut heirs = Heirs::default();
     let is_needed = |standby: &Standby| {
-        store.options(service.id).standby().is_some() && needs_node(store, service, passed_on(service, standby, &slots).slot)
+        store.options(service.id).standby().is_some() && needs_node(store, service, passed_on(service, standby, slots).slot)
     };
     let stays = |standby: &&Standby| is_needed(standby) || !heirs.take_standby(store, service, standby);
     let standbys: Vec<Standby> = service.standbys.iter().filter(stays).cloned().collect();
     if standbys.len() == service.standbys.len() {
         return None;
     }
-    let reads = vec![(ObjectKey::Service(service.id), service.meta.version)];
-    let mut transaction = Transaction::new(now, reads, vec![Op::PutService(Box::new(Service { standbys, ..service.clone() }))]);
+    let mut transaction = Transaction::new(now, Vec::new(), Vec::new());
+    add_change(&mut transaction, Service { standbys, ..service.clone() });
     heirs.add_to(&mut transaction);
     Some(transaction)
 }
@@ -107,7 +106,6 @@ pub(super) fn note_failover(
     for user in other_users(store, service, standby) {
         let mut other = Service::clone(&user.service);
         note(&mut other, user.slot);
-        transaction.reads.push((ObjectKey::Service(other.id), other.meta.version));
-        transaction.ops.push(Op::PutService(Box::new(other)));
+        add_change(transaction, other);
     }
 }

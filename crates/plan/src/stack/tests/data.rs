@@ -145,6 +145,26 @@ fn volume_of_a_job_is_named_as_left_out() {
 }
 
 #[test]
+fn service_that_loses_its_protection_to_the_label_of_another_one_is_named() {
+    let cases: [(&str, &str, &[&str]); 5] = [
+        ("skep.backup", "off", &["reader", "web"]),
+        ("skep.backup", "@daily", &[]),
+        // The dump stands for the only volume of the reader.
+        ("skep.backup.dump", "pg_dumpall", &["web"]),
+        ("skep.volume.copies", "1", &["reader", "web"]),
+        ("skep.volume.copies", "2", &[]),
+    ];
+    for (label, value, expected) in cases {
+        let mut services = [service("db", &["db"]), service("reader", &["db"]), service("web", &["db", "uploads"])];
+        services[0].spec.labels.insert(label.to_owned(), value.to_owned());
+        let mut store = swarm();
+        set_target(&mut store, Some("s3://b"));
+        let plan = deploy(&store, goal(services.to_vec(), &[]));
+        assert_eq!(plan.placements.iter().map(|(name, _)| name).collect::<Vec<_>>(), expected, "{label}={value}");
+    }
+}
+
+#[test]
 fn settings_of_the_swarm_add_what_labels_leave_open() {
     const ALL: &str = "skep.backup,skep.backup.to,skep.backup.secret,skep.backup.keep,skep.volume.copies";
     let mut services = ["db", "reader", "cache", "own", "bound", "plain"].map(|name| service(name, &[name]));

@@ -122,3 +122,25 @@ fn untied_service_gets_its_own_standby_only_after_the_shared_one_has_ended() {
     }
     assert_eq!((w.standbys(), &w.store.service(OTHER).unwrap().standbys[0].volumes[..]), (vec![], &["logs".to_owned()][..]));
 }
+
+#[test]
+fn user_of_any_numbered_volume_of_a_removed_service_keeps_its_backups() {
+    for slot in 1..=3 {
+        let mut w = Testbed::protected(3);
+        let mut other = ServiceSpec { name: "other".into(), mode: ServiceMode::Replicated { replicas: 1 }, ..empty_spec() };
+        with_standby(&mut other, &format!("pg-{slot}"));
+        w.service_of(OTHER, other);
+        w.update(|spec| {
+            spec.mode = ServiceMode::Replicated { replicas: 3 };
+            spec.task.container.mounts[0].source = "pg-{{.Task.Slot}}".into();
+        });
+        let mut old = Service { backup: Some(Box::default()), ..Service::clone(w.store.service(S).unwrap()) };
+        for (label, value) in [(BACKUP, "@daily"), (TO, "/mnt/nas"), (SECRET, "key")] {
+            protect::add(&mut old.spec.labels, label, value);
+        }
+        let mut removal = Transaction::new(w.now, vec![], vec![Op::DeleteService(S)]);
+        Heirs::of_removed(&w.store, &old, w.now).add_to(&mut removal);
+        w.write(removal.ops);
+        assert!(w.store.options(OTHER).backup().is_some(), "slot {slot}");
+    }
+}
