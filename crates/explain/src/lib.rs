@@ -37,7 +37,7 @@ pub use scale::scale_changes;
 pub use schedule::{is_idle, is_paused, next_run, requested_run};
 pub use standby::{volumes_with_standby, without_standby};
 pub use takeovers::standbys_of;
-pub use volume_warnings::volume_warnings;
+pub use volume_warnings::{used_volumes, volume_warnings};
 pub use volumes::{
     awaited_volumes, blocked_standby, has_own_volume, idle_volumes, left_volumes, local_volumes, slot_volumes, tied_volumes,
 };

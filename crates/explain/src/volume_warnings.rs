@@ -17,7 +17,9 @@ const MAX_WARNINGS: usize = 3;
 /// Time from the failure of a node until its lease has ended, and the managers have decided.
 const TAKEOVER: Duration = Duration::from_secs(15);
 
-fn recorded(service: &Service, filled: Vec<u64>) -> BTreeSet<String> {
+/// Returns the volumes with records that the tasks of a service use. `filled` are the slots in which it has tasks.
+#[must_use]
+pub fn used_volumes(service: &Service, filled: impl IntoIterator<Item = u64>) -> BTreeSet<String> {
     let mode = &service.spec.mode;
     let slots = if mode.is_job() { [0].into() } else { slot_numbers(mode.replicas().clamp(1, MAX_SLOT), filled) };
     slots.into_iter().flat_map(|slot| recorded_names(service, &service.spec.task.container, slot)).collect()
@@ -32,9 +34,9 @@ pub fn volume_warnings(
     nodes: &[&Node],
     filled: impl Fn(&Service) -> Vec<u64>,
 ) -> Vec<String> {
-    let (name, own) = (&service.spec.name, recorded(service, filled(service)));
+    let (name, own) = (&service.spec.name, used_volumes(service, filled(service)));
     let others: Vec<(&Service, BTreeSet<String>)> =
-        all.iter().filter(|other| other.id != service.id).map(|other| (*other, recorded(other, filled(other)))).collect();
+        all.iter().filter(|other| other.id != service.id).map(|other| (*other, used_volumes(other, filled(other)))).collect();
     let excluded = nodes.iter().filter(|node| !fits_all(&service.spec.task.placement.constraints, node));
     let held = excluded.flat_map(|node| node.volumes.values().map(move |record| (&node.description.hostname, record)));
     let left = held.filter(|(_, record)| own.contains(&record.claim.name) && !record.apart.contains(&service.id));

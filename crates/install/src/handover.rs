@@ -1,7 +1,7 @@
 //! Before Skep is removed from a node: waits until its standbys have taken over, because the removal deletes their last changes.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use skep_cli::client::Client;
@@ -11,10 +11,12 @@ use skep_explain::{blocked_standby, listed};
 use skep_own_api::forecast::Forecast;
 use skep_own_api::volumes::SwarmVolume;
 
-use crate::host::{text, wait_until};
+use crate::host::{POLL, text, wait_until};
 
 /// Time limit for the last changes of all standbys. The command can be repeated.
 const LIMIT: Duration = Duration::from_secs(300);
+/// Time in which a standby begins after a move or a failover: the task must run first.
+const BEGIN: Duration = Duration::from_secs(10);
 
 /// The volumes that standbys take over from a node.
 pub(crate) struct Handover<'a> {
@@ -26,9 +28,14 @@ pub(crate) struct Handover<'a> {
 impl<'a> Handover<'a> {
     /// Call it before the drain. `leaving` are all nodes that are removed. Fails if a standby cannot take over.
     pub(crate) async fn expected(client: &'a Client, node: &'a str, leaving: &[Value]) -> Result<Self, String> {
-        let forecast = drain_effects(client, node, false).await;
-        let volumes = with_standby(forecast.map_err(|e| format!("find the standbys: {e}"))?, leaving)?;
-        Ok(Self { client, node, volumes })
+        let deadline = Instant::now() + BEGIN;
+        loop {
+            let forecast = drain_effects(client, node, false).await.map_err(|e| format!("find the standbys: {e}"))?;
+            if forecast.standbys.iter().flatten().all(|standby| standby.to.is_some()) || Instant::now() >= deadline {
+                return Ok(Self { client, node, volumes: with_standby(forecast, leaving)? });
+            }
+            tokio::time::sleep(POLL).await;
+        }
     }
 
     /// Waits until other nodes have the current files.

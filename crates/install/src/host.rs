@@ -58,7 +58,7 @@ const UPGRADE: &str = "
     --reboot bool Also restart the machines, each after its tasks have moved to other nodes";
 
 /// Interval between two queries while waiting.
-const POLL: Duration = Duration::from_millis(100);
+pub(crate) const POLL: Duration = Duration::from_millis(100);
 
 /// The command group.
 pub(super) const GROUP: Command = Command::group(

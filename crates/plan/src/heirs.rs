@@ -2,52 +2,53 @@
 //! must not lose these when it stops or is removed.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use skep_options::ServiceOptions;
-use skep_options::backup::{BACKUP, first_label};
+use skep_options::backup::first_label;
 use skep_options::protect::{add, has_added};
+use skep_options::standby::COPIES;
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::history::STACK_LABEL;
 use skep_types::object::Service;
+use skep_types::spec::Labels;
+use skep_types::stack_plan::StackService;
 use skep_types::standby::Standby;
 use skep_types::{ServiceId, Time};
 
 use crate::volume::{self, User};
-use crate::{backups, standby};
+use crate::{backups, stack, standby};
 
 /// The next state of the services that take something over.
 #[derive(Debug, Default)]
 pub struct Heirs(BTreeMap<ServiceId, Service>);
 
 impl Heirs {
-    /// Returns the heirs of the standbys of a service that is about to be removed.
+    /// Returns the heirs of the standbys of a service that a deploy removes. Its plan has assigned the labels.
     #[must_use]
     pub fn of_standbys(store: &Store, old: &Service) -> Self {
-        let mut heirs = Self::default();
-        for standby in &old.standbys {
-            heirs.take_standby(store, old, standby);
-        }
-        heirs
+        Self::default().with_standbys(store, old)
     }
 
-    /// The same, also for its backups. A deploy does not need this: its plan assigns them.
+    /// Returns the heirs of a service that a user removes. The rest of its stack gets the labels that the next deploy would give it.
     #[must_use]
     pub fn of_removed(store: &Store, old: &Service, now: Time) -> Self {
-        let mut heirs = Self::of_standbys(store, old);
-        let ties = volume::tied(store, volume::slots(store, old).into_iter().flat_map(|slot| volume::names(store, old, slot)));
-        // Backups that the labels of a service request are its own matter.
-        let is_of_swarm = |service: &&Service| {
-            let mut labels = service.spec.labels.keys().filter(|label| label.starts_with(BACKUP));
-            service.backup.is_some() && labels.all(|label| has_added(&service.spec.labels, label))
-        };
-        let others = ties.users.iter().map(|user| &*user.service).filter(|service| service.id != old.id);
-        let Some(model) = [old].into_iter().chain(others).find(is_of_swarm) else { return heirs };
-        // The remaining services may no longer be tied to each other.
-        let mut after = store.clone();
-        if after.stage(&Op::DeleteService(old.id), now).is_ok() {
-            ties.volumes.iter().for_each(|name| heirs.take_backups(&after, model, name, now));
+        let stack = old.spec.labels.get(STACK_LABEL).filter(|_stack| volume::has_volumes(old));
+        let rest = stack.into_iter().flat_map(|stack| store.services_of_stack(stack)).filter(|service| service.id != old.id);
+        let rest: Vec<&Arc<Service>> = rest.collect();
+        let mut planned: Vec<StackService> =
+            rest.iter().map(|service| StackService { spec: service.spec.clone(), ..StackService::default() }).collect();
+        stack::protect_again(store, &mut planned);
+        let heirs =
+            rest.iter().zip(&planned).filter_map(|(service, planned)| with_labels(store, service, &planned.spec.labels, now));
+        Self(heirs.map(|heir| (heir.id, heir)).collect()).with_standbys(store, old)
+    }
+
+    fn with_standbys(mut self, store: &Store, old: &Service) -> Self {
+        for standby in &old.standbys {
+            self.take_standby(store, old, standby);
         }
-        heirs
+        self
     }
 
     fn current<'a>(&'a self, user: &'a User) -> &'a Service {
@@ -57,7 +58,7 @@ impl Heirs {
     /// Gives a standby of `old` to another service that relies on it and has a task. Returns false if there is none.
     pub(crate) fn take_standby(&mut self, store: &Store, old: &Service, standby: &Standby) -> bool {
         let can_store = |user: &User| {
-            store.options(user.service.id).standby().is_some()
+            ServiceOptions::parse(&self.current(user).spec).standby().is_some()
                 && standby::needs_node(store, &user.service, user.slot)
                 && self.current(user).standbys.iter().all(|own| own.slot != user.slot)
         };
@@ -67,32 +68,25 @@ impl Heirs {
         true
     }
 
-    /// Gives a user of a volume the backups of `model` in the same stack, unless a tied service has labels for backups.
-    fn take_backups(&mut self, store: &Store, model: &Service, volume: &str, now: Time) {
-        let users = volume::users(store, volume);
-        let tied = volume::tied(store, [volume.to_owned()]).users;
-        if tied.iter().any(|user| first_label(&self.current(user).spec.labels).is_some()) {
-            return;
-        }
-        let with_backups = |user: &User| {
-            let mut heir = self.current(user).clone();
-            let labels = model.spec.labels.iter().filter(|(label, _)| label.starts_with(BACKUP));
-            labels.for_each(|(label, value)| add(&mut heir.spec.labels, label, value));
-            let settings = ServiceOptions::parse(&heir.spec).backup.ok()??;
-            backups::revise(store, Some(&settings), None, &mut heir, model.backup.as_ref()?.zone.clone(), now);
-            Some(heir)
-        };
-        let is_sibling = |user: &&User| {
-            user.service.spec.labels.get(STACK_LABEL) == model.spec.labels.get(STACK_LABEL) && !user.service.spec.mode.is_job()
-        };
-        let heir = users.iter().filter(is_sibling).filter_map(with_backups).min_by(|a, b| a.spec.name.cmp(&b.spec.name));
-        self.0.extend(heir.map(|heir| (heir.id, heir)));
-    }
-
     /// Adds their changes to a transaction. It fails if one of them is removed at the same time.
     pub fn add_to(self, transaction: &mut Transaction) {
         self.0.into_values().for_each(|heir| add_change(transaction, heir));
     }
+}
+
+/// Returns a service with the planned labels for a standby and for backups, as far as it has none. `None` if it gets no label.
+fn with_labels(store: &Store, service: &Service, planned: &Labels, now: Time) -> Option<Service> {
+    let lacks_backups = first_label(&service.spec.labels).is_none();
+    let mut heir = service.clone();
+    for (label, value) in planned.iter().filter(|(label, _)| has_added(planned, label) && (lacks_backups || *label == COPIES)) {
+        add(&mut heir.spec.labels, label, value);
+    }
+    if lacks_backups {
+        let settings = ServiceOptions::parse(&heir.spec).backup.ok()?;
+        // The leader adds the time zone.
+        backups::revise(store, settings.as_ref(), None, &mut heir, Vec::new(), now);
+    }
+    (heir.spec != service.spec).then_some(heir)
 }
 
 /// Adds the next state of a service to a transaction, which then fails if the service changes before it.

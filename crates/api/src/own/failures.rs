@@ -57,7 +57,7 @@ pub(crate) async fn failures(State(app): State<ApiState>) -> Handled {
         let nodes: Vec<Value> = all.iter().map(nodes::with_status).collect();
         let volumes = idle_volumes(
             &ready,
-            &swarm_volumes::users(&found, &filled),
+            &swarm_volumes::users(&found, |service| skep_explain::used_volumes(service, filled.numbers(service))),
             &skep_explain::volumes_with_standby(&services, &nodes),
         );
         let losses = skep_explain::failures(&nodes, &services, &forecasts, &SoleNodes { images, relay, entry, volumes });

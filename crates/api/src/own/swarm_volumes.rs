@@ -30,7 +30,8 @@ pub(crate) async fn list(State(app): State<ApiState>) -> Handled {
         ControlResponse::Cluster(cluster) => cluster,
         other => return Err(unexpected(&other)),
     };
-    let (users, copies) = (users(&services, &FilledSlots::of_numbered(&app, &services).await?), copies(&nodes));
+    let filled = FilledSlots::of_numbered(&app, &services).await?;
+    let (users, copies) = (users(&services, |service| filled.volumes(service)), copies(&nodes));
     let records = nodes.iter().flat_map(|view| view.node.volumes.values()).chain(&cluster.lost_volumes);
     let mut records: Vec<&VolumeRecord> = records.collect();
     records.sort_by_key(|record| &record.claim.name);
@@ -87,11 +88,14 @@ pub(crate) async fn nodes_with_files(State(app): State<ApiState>, Path(name): Pa
     Ok(Json(found).into_response())
 }
 
-/// Returns the services that mount each volume with a record.
-pub(super) fn users<'a>(services: &'a [Arc<Service>], filled: &FilledSlots) -> BTreeMap<String, Vec<&'a Service>> {
+/// Returns the services of each volume, from the volumes of each service.
+pub(super) fn users(
+    services: &[Arc<Service>],
+    volumes: impl Fn(&Service) -> BTreeSet<String>,
+) -> BTreeMap<String, Vec<&Service>> {
     let mut users: BTreeMap<String, Vec<&Service>> = BTreeMap::new();
     for service in services {
-        filled.volumes(service).into_iter().for_each(|name| users.entry(name).or_default().push(service));
+        volumes(service).into_iter().for_each(|name| users.entry(name).or_default().push(service));
     }
     users
 }

@@ -22,6 +22,7 @@ use crate::grammar::{Arity, Command, Matches};
 use crate::options::{filters, map};
 use crate::output::list::{Column, List, labels, raw};
 use crate::output::{natural, print, warn};
+use crate::response::optional;
 use place::{Place, Swarm};
 
 const CREATE: &str = "
@@ -310,6 +311,14 @@ async fn rm(app: &App, matches: &Matches) -> Result<u8, Failure> {
                 None => (swarm.search(name).await?.unwrap_or_else(|| Place::here(app)), path(&escape(name))),
             },
         };
+        // With `force`, the daemon also confirms the removal of a volume that it does not have.
+        if place.node.is_some() && matches.on("force") && !matches.given("kept") {
+            let found = optional(place.client.call("GET", &format!("/volumes/{}", escape(name)), None).await);
+            if found.is_ok_and(|volume| volume.is_none()) {
+                warn(&format!("WARNING: There is no volume {name}{}, so nothing was removed", place.on()));
+                return Ok(());
+            }
+        }
         place.client.call("DELETE", &path, None).await.map_err(|e| match place.failure(e) {
             // Only their node can remove these containers.
             used if place.node.is_some() && used.message.contains("volume is in use") => Failure::new(format!(

@@ -1,13 +1,14 @@
 //! `volume use`, and the helpers of the commands for the volumes of all nodes.
 
 use serde_json::{Value, json};
-use skep_own_api::volumes::{NodeVolume, UseBody};
+use skep_explain::listed;
+use skep_own_api::volumes::{NodeVolume, SwarmVolume, UseBody};
 
 use crate::app::{App, Failure};
 use crate::client::escape;
 use crate::commands::node;
 use crate::grammar::Matches;
-use crate::output::print;
+use crate::output::{print, warn};
 
 /// Max nodes that are queried at the same time, so that a large swarm does not open thousands of connections.
 pub(super) const PARALLEL: usize = 16;
@@ -33,7 +34,20 @@ pub(super) async fn choose(app: &App, matches: &Matches) -> Result<u8, Failure> 
     }
     app.unversioned().call("POST", &format!("/skep/v1/volumes/{}/use", escape(volume)), Some(&json!(body))).await?;
     print(&format!("{volume}\n"))?;
+    // The change is made, so a failure of this request must not become the result.
+    let records = app.unversioned().get_as::<Vec<SwarmVolume>>("/skep/v1/swarm-volumes").await.unwrap_or_default();
+    let others = changed_with(&records, volume, &body.node);
+    if !others.is_empty() {
+        warn(&format!("The services of {volume} now also use {} of {requested}.", listed(&others)));
+    }
     Ok(0)
+}
+
+/// Returns the other volumes that a node has got together with one.
+fn changed_with(records: &[SwarmVolume], volume: &str, node: &str) -> Vec<String> {
+    let held = records.iter().filter(|record| record.node_id == node);
+    let since = held.clone().find(|record| record.name == volume).map(|record| &record.since);
+    held.filter(|record| record.name != volume && Some(&record.since) == since).map(|record| record.name.clone()).collect()
 }
 
 /// Checks that a node has a volume. `name` is the user's name for the node.

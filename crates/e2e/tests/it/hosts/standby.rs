@@ -58,6 +58,21 @@ mod long {
     use super::*;
 
     #[test]
+    fn removal_of_a_host_waits_for_a_standby_that_is_about_to_begin() {
+        keeps_last_changes(|w, host| {
+            let other = if host == "node2" { "node3" } else { "node2" };
+            ok(w, "node1", &format!("skep node update --availability pause {other}"));
+            ok(w, "node1", "skep service update -d --label-rm skep.volume.copies db");
+            wait("the end of the standby", || {
+                let service = ok(w, "node1", "skep service inspect db");
+                that(!service.contains(r#""State": "current""#), service)
+            });
+            ok(w, "node1", "skep service update -d --label-add skep.volume.copies=2 db");
+            ok(w, "node1", &format!("(sleep 3; skep node update --availability active {other}) & skep host rm --force {host}"));
+        });
+    }
+
+    #[test]
     fn drained_host_can_be_switched_off_after_the_wait() {
         keeps_last_changes(|w, host| {
             ok(w, "node1", &format!("skep node update --availability drain --wait {host}"));

@@ -222,10 +222,17 @@ fn volume_of_a_removed_slot_is_restored_beside_the_other_ones_of_its_task() {
     shop.await_backup("db", "data2");
     let _ = shop.run("service scale db=1").ok();
     let holder = shop.run("volume ls --swarm --filter name=data2 --format {{.Node}}").ok();
+    wait("the volumes without a task", || {
+        let status = shop.run("swarm status").out;
+        that(status.contains(&format!("only {holder} has volumes that no task uses now: data2, wal2")), status)
+    });
+    let remove = || shop.run(&format!("volume rm --force --node {holder} data2"));
     wait("the removal", || {
-        let run = shop.run(&format!("volume rm --force --node {holder} data2"));
+        let run = remove();
         that(run.code == 0, run.err)
     });
+    let again = remove();
+    assert!(again.code == 0 && again.err.contains(&format!("There is no volume data2 on {holder}")), "{again:?}");
     wait("the end of its backups", || that(shop.backups("db")["data2"].is_null(), shop.backups("db")));
     shop.end_backups("db");
     shop.run("volume restore --yes --node manager data2").fails(&format!("the next task of data2 starts on {holder}"));
@@ -236,4 +243,7 @@ fn volume_of_a_removed_slot_is_restored_beside_the_other_ones_of_its_task() {
         let rows = shop.run("service exec db.2 cat /data/rows");
         that(rows.out.lines().count() == 2, format!("{rows:?}"))
     });
+    let other = if holder == "worker1" { "worker2" } else { "worker1" };
+    let used = shop.run(&format!("volume use --empty data2 {other}"));
+    assert!(used.code == 0 && used.err.contains(&format!("now also use wal2 of {other}")), "{used:?}");
 }

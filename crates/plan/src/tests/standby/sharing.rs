@@ -1,7 +1,8 @@
-//! Standbys and backups of volumes that several services use.
+//! Standbys of volumes that several services use.
 
-use skep_options::backup::{BACKUP, SECRET, TO};
 use skep_options::protect;
+use skep_types::history::{COMPOSE_LABEL, STACK_LABEL};
+use skep_types::object::Cluster;
 
 use super::*;
 use crate::heirs::Heirs;
@@ -53,22 +54,32 @@ fn shared_standby_outlasts_the_stop_or_the_label_of_the_service_that_stores_it()
 }
 
 #[test]
-fn removed_service_leaves_its_standby_and_the_backups_of_the_swarm_to_another_one() {
-    for is_of_swarm in [true, false] {
+fn removed_service_leaves_its_standby_to_another_one() {
+    for has_own_label in [true, false] {
         let mut w = Testbed::protected(3);
         w.add_other();
-        let mut old = Service { backup: Some(Box::default()), ..Service::clone(w.store.service(S).unwrap()) };
-        old.spec.labels.extend((!is_of_swarm).then(|| (BACKUP.into(), "@daily".into())));
-        for (label, value) in [(BACKUP, "@daily"), (TO, "/mnt/nas"), (SECRET, "key")] {
-            protect::add(&mut old.spec.labels, label, value);
+        let labels = [(protect::TO.into(), protect::NO_TARGET.into())].into();
+        let mut cluster = Cluster::clone(w.store.cluster().unwrap());
+        cluster.spec.labels = labels;
+        let mut services = [S, OTHER].map(|id| Service::clone(w.store.service(id).unwrap()));
+        for spec in services.iter_mut().map(|service| &mut service.spec) {
+            spec.labels.insert(STACK_LABEL.into(), "shop".into());
+            spec.task.container.labels.insert(COMPOSE_LABEL.into(), "shop".into());
         }
+        services[1].spec.labels.retain(|label, _value| has_own_label || label != COPIES);
+        let old = services[0].clone();
+        w.write(
+            services
+                .map(|service| Op::PutService(Box::new(service)))
+                .into_iter()
+                .chain([Op::PutCluster(Box::new(cluster))])
+                .collect(),
+        );
         let mut removal = Transaction::new(w.now, vec![], vec![Op::DeleteService(S)]);
         Heirs::of_removed(&w.store, &old, w.now).add_to(&mut removal);
         w.write(removal.ops);
-        let heir = w.store.service(OTHER).unwrap();
-        assert_eq!(heir.standbys, old.standbys);
-        let is_due = heir.backup.as_ref().is_some_and(|state| state.next.is_some());
-        assert_eq!((is_due, w.store.options(OTHER).backup().is_some()), (is_of_swarm, is_of_swarm));
+        assert_eq!((old.standbys.len(), &w.store.service(OTHER).unwrap().standbys), (1, &old.standbys));
+        assert!(w.store.options(OTHER).standby().is_some());
     }
 }
 
@@ -92,20 +103,6 @@ impl Testbed {
 }
 
 #[test]
-fn services_that_a_removal_unties_keep_their_backups() {
-    let mut w = Testbed::linked();
-    let mut db = Service { backup: Some(Box::default()), ..Service::clone(w.store.service(S).unwrap()) };
-    for (label, value) in [(BACKUP, "@daily"), (TO, "/mnt/nas"), (SECRET, "key")] {
-        protect::add(&mut db.spec.labels, label, value);
-    }
-    w.write(vec![Op::PutService(Box::new(db))]);
-    let mut removal = Transaction::new(w.now, vec![], vec![Op::DeleteService(LINK)]);
-    Heirs::of_removed(&w.store, w.store.service(LINK).unwrap(), w.now).add_to(&mut removal);
-    w.write(removal.ops);
-    assert!(w.store.options(OTHER).backup().is_some());
-}
-
-#[test]
 fn untied_service_gets_its_own_standby_only_after_the_shared_one_has_ended() {
     let mut w = Testbed::linked();
     w.write(vec![Op::DeleteService(LINK)]);
@@ -121,26 +118,4 @@ fn untied_service_gets_its_own_standby_only_after_the_shared_one_has_ended() {
         w.write(step.ops);
     }
     assert_eq!((w.standbys(), &w.store.service(OTHER).unwrap().standbys[0].volumes[..]), (vec![], &["logs".to_owned()][..]));
-}
-
-#[test]
-fn user_of_any_numbered_volume_of_a_removed_service_keeps_its_backups() {
-    for slot in 1..=3 {
-        let mut w = Testbed::protected(3);
-        let mut other = ServiceSpec { name: "other".into(), mode: ServiceMode::Replicated { replicas: 1 }, ..empty_spec() };
-        with_standby(&mut other, &format!("pg-{slot}"));
-        w.service_of(OTHER, other);
-        w.update(|spec| {
-            spec.mode = ServiceMode::Replicated { replicas: 3 };
-            spec.task.container.mounts[0].source = "pg-{{.Task.Slot}}".into();
-        });
-        let mut old = Service { backup: Some(Box::default()), ..Service::clone(w.store.service(S).unwrap()) };
-        for (label, value) in [(BACKUP, "@daily"), (TO, "/mnt/nas"), (SECRET, "key")] {
-            protect::add(&mut old.spec.labels, label, value);
-        }
-        let mut removal = Transaction::new(w.now, vec![], vec![Op::DeleteService(S)]);
-        Heirs::of_removed(&w.store, &old, w.now).add_to(&mut removal);
-        w.write(removal.ops);
-        assert!(w.store.options(OTHER).backup().is_some(), "slot {slot}");
-    }
 }
