@@ -141,7 +141,10 @@ pub(crate) fn other_files(service: &Value, tasks: &[&Value], nodes: &[Value], na
         let other = nodes.iter().find(|node| node["ID"] == left["NodeID"])?;
         let node = names.node(text(other, "/ID"));
         let when = if text(other, "/Status/State") == "down" { format!(", once {node} is back") } else { String::new() };
-        let volumes = task_volumes(task, names.service(text(task, "/ServiceID")));
+        let mut volumes = task_volumes(task, names.service(text(task, "/ServiceID")));
+        let is_absent =
+            |name: &mut String| service["VolumeNodes"][&*name].as_array().is_some_and(|all| !all.contains(&other["ID"]));
+        let absent: Vec<String> = volumes.extract_if(.., is_absent).collect();
         let since = clock(text(left, "/Since"), now);
         let (task_name, own) = (name(task, names), names.node(text(task, "/NodeID")));
         let mut failovers = service["Failovers"].as_array().into_iter().flatten();
@@ -152,7 +155,10 @@ pub(crate) fn other_files(service: &Value, tasks: &[&Value], nodes: &[Value], na
         }
         Some([
             format!("  {task_name} runs on {own}. Other files of {} are on {node}, unused since {since}.", volumes.join(", ")),
-            format!("    To go back to those{when}: skep volume use {} {node}", volumes.first()?),
+            match absent.is_empty() {
+                true => format!("    To go back to those{when}: skep volume use {} {node}", volumes.first()?),
+                false => format!("    The task cannot go back to those, because {node} lacks {}", absent.join(", ")),
+            },
             format!("    To take the present files there{when}: skep volume move --replace {} {node}", volumes.first()?),
         ])
     };
@@ -350,6 +356,10 @@ mod tests {
         assert_eq!(lines(&nodes[..1]), [""; 0], "the other node was removed");
         let down = [json!({"ID": "n2", "Status": {"State": "down"}})];
         assert_eq!(lines(&down)[1], "    To go back to those, once node2 is back: skep volume use pg node2");
+        let mut both = running.clone();
+        both["Spec"]["ContainerSpec"]["Mounts"] = json!([volume("logs"), volume("pg")]);
+        let partly = other_files(&json!({"VolumeNodes": {"logs": ["n1"], "pg": ["n1", "n2"]}}), &[&both], &nodes, &names, now);
+        assert_eq!(partly, [expected[0], "    The task cannot go back to those, because node2 lacks logs", expected[2]]);
         let failed_over = json!({"Failovers": [{"Slot": 1, "From": "n2"}]});
         let count = |service, now| other_files(service, &[&running], &nodes, &names, now).len();
         assert_eq!([count(&failed_over, now), count(&failed_over, now + DAY), count(&Value::Null, now + DAY)], [3, 0, 3]);

@@ -1,17 +1,15 @@
 //! Passes the protection of shared volumes on. One of their services stores the standby and makes the backups for all, and the others
-//! must not lose these when it stops or is removed.
+//! must not lose these when it stops, changes its volumes or is removed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use skep_options::ServiceOptions;
-use skep_options::backup::first_label;
-use skep_options::protect::{add, has_added};
-use skep_options::standby::COPIES;
+use skep_options::backup::volumes;
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::history::STACK_LABEL;
 use skep_types::object::Service;
-use skep_types::spec::Labels;
+use skep_types::spec::ServiceSpec;
 use skep_types::stack_plan::StackService;
 use skep_types::standby::Standby;
 use skep_types::{ServiceId, Time};
@@ -30,18 +28,36 @@ impl Heirs {
         Self::default().with_standbys(store, old)
     }
 
-    /// Returns the heirs of a service that a user removes. The rest of its stack gets the labels that the next deploy would give it.
+    /// Returns the heirs of a service that a user removes.
     #[must_use]
     pub fn of_removed(store: &Store, old: &Service, now: Time) -> Self {
-        let stack = old.spec.labels.get(STACK_LABEL).filter(|_stack| volume::has_volumes(old));
-        let rest = stack.into_iter().flat_map(|stack| store.services_of_stack(stack)).filter(|service| service.id != old.id);
-        let rest: Vec<&Arc<Service>> = rest.collect();
-        let mut planned: Vec<StackService> =
-            rest.iter().map(|service| StackService { spec: service.spec.clone(), ..StackService::default() }).collect();
+        let heirs = if volume::has_volumes(old) { Self::of_labels(store, old, None, now) } else { Self::default() };
+        heirs.with_standbys(store, old)
+    }
+
+    /// Returns the heirs of a service that a user updates, and completes its new spec. An earlier spec may lack labels that it has inherited.
+    #[must_use]
+    pub fn of_updated(store: &Store, old: &Service, new: &mut ServiceSpec, is_rollback: bool, now: Time) -> Self {
+        match is_rollback || !volumes(&old.spec.task.container).eq(volumes(&new.task.container)) {
+            true => Self::of_labels(store, old, Some(new), now),
+            false => Self::default(),
+        }
+    }
+
+    /// Gives the stack of `old` the labels that the next deploy would add, if it has the spec `new` or is removed.
+    fn of_labels(store: &Store, old: &Service, new: Option<&mut ServiceSpec>, now: Time) -> Self {
+        let Some(stack) = old.spec.labels.get(STACK_LABEL) else { return Self::default() };
+        let rest: Vec<&Arc<Service>> = store.services_of_stack(stack).filter(|service| service.id != old.id).collect();
+        let specs = rest.iter().map(|service| &service.spec).chain(new.as_deref());
+        let mut planned: Vec<_> = specs.map(|spec| StackService { spec: spec.clone(), ..StackService::default() }).collect();
         stack::protect_again(store, &mut planned);
-        let heirs =
-            rest.iter().zip(&planned).filter_map(|(service, planned)| with_labels(store, service, &planned.spec.labels, now));
-        Self(heirs.map(|heir| (heir.id, heir)).collect()).with_standbys(store, old)
+        if let Some(new) = new
+            && let Some(completed) = planned.last().and_then(|planned| stack::completed(new, &planned.spec))
+        {
+            *new = completed;
+        }
+        let heirs = rest.iter().zip(&planned).filter_map(|(service, planned)| with_labels(store, service, &planned.spec, now));
+        Self(heirs.map(|heir| (heir.id, heir)).collect())
     }
 
     fn with_standbys(mut self, store: &Store, old: &Service) -> Self {
@@ -74,19 +90,15 @@ impl Heirs {
     }
 }
 
-/// Returns a service with the planned labels for a standby and for backups, as far as it has none. `None` if it gets no label.
-fn with_labels(store: &Store, service: &Service, planned: &Labels, now: Time) -> Option<Service> {
-    let lacks_backups = first_label(&service.spec.labels).is_none();
-    let mut heir = service.clone();
-    for (label, value) in planned.iter().filter(|(label, _)| has_added(planned, label) && (lacks_backups || *label == COPIES)) {
-        add(&mut heir.spec.labels, label, value);
-    }
-    if lacks_backups {
+/// Returns a service with the planned labels that it lacks, if there are any.
+fn with_labels(store: &Store, service: &Service, planned: &ServiceSpec, now: Time) -> Option<Service> {
+    let mut heir = Service { spec: stack::completed(&service.spec, planned)?, ..service.clone() };
+    if heir.backup.is_none() {
         let settings = ServiceOptions::parse(&heir.spec).backup.ok()?;
         // The leader adds the time zone.
         backups::revise(store, settings.as_ref(), None, &mut heir, Vec::new(), now);
     }
-    (heir.spec != service.spec).then_some(heir)
+    Some(heir)
 }
 
 /// Adds the next state of a service to a transaction, which then fails if the service changes before it.

@@ -35,6 +35,7 @@ use skep_types::stack_plan::{
 pub use self::backups::{NewVolumes, new_volumes};
 pub use self::effects::add_effects;
 pub use self::files::named_by;
+pub(crate) use self::protection::completed;
 pub use self::questions::label_of;
 pub use self::ties::simulate_adoption;
 use crate::deploy::runs_at_each_update;
@@ -53,9 +54,15 @@ pub fn plan(
     match goal {
         StackGoal::Files(spec) => {
             let mut services = [&spec.services[..], &spec.unselected].concat();
+            let mut heirs = Vec::new();
             if let Some(facts) = &spec.facts {
                 ties::plan(store, facts, &mut services, spec.services.len(), &mut plan);
-                protection::plan(store, &mut services, &|_| true, &mut plan);
+                services.truncate(spec.services.len());
+                let stays = |other: &&Arc<Service>| {
+                    spec.kept.contains(&other.spec.name) && spec.services.iter().all(|one| one.spec.name != other.spec.name)
+                };
+                let others: Vec<_> = store.services_of_stack(name).filter(stays).collect();
+                heirs = protection::plan_beside(store, &mut services, &others, &mut plan);
                 plan.obstacles.extend(ignored_address(store, &spec.services));
             }
             services.truncate(spec.services.len());
@@ -71,6 +78,7 @@ pub fn plan(
             plan_services(store, &services, &mut plan);
             add_restarts(store, &services, &mut plan);
             protect_migrations(store, &mut plan);
+            plan_services(store, &heirs, &mut plan);
         }
         StackGoal::Protected => {
             let deployed = |service: &Arc<Service>| StackService { spec: service.spec.clone(), ..StackService::default() };

@@ -61,7 +61,8 @@ fn unrelated_files(service: &Service, slot: u64, nodes: &[NodeView]) -> Vec<Valu
 
 /// Returns the JSON of a service with its shared standbys and extra fields. `OwnVolumes` lists the volumes for which it does not use the
 /// recorded files, `LeftDirectories` its directories whose live files are on another node, `AwayVolumes` those on nodes that accept no
-/// tasks or were removed, and `UnrelatedFiles` those that prevent a standby. Only `why` requests this, because it reads all nodes.
+/// tasks or were removed, `UnrelatedFiles` those that prevent a standby, and `VolumeNodes` the nodes that may have files of each.
+/// Only `why` requests this, because it reads all nodes.
 pub(crate) async fn with_volumes(app: &ApiState, service: &Service, show: impl FnOnce(&Service) -> Value) -> Handled<Value> {
     let mounted: BTreeSet<&str> = skep_types::volume::on_node(&service.spec.task.container).collect();
     if mounted.is_empty() {
@@ -87,6 +88,10 @@ pub(crate) async fn with_volumes(app: &ApiState, service: &Service, show: impl F
     let lost = cluster.iter().flat_map(|cluster| &cluster.lost_volumes).filter(|record| names.contains(&record.claim.name));
     let away = away.chain(lost).filter(|record| !record.apart.contains(&service.id));
     shown["AwayVolumes"] = away.map(|record| json!({"Volume": record.claim.name, "Holder": record.holder})).collect();
+    let having = |name: &String| -> Value {
+        all().filter(|node| node.volume(name).is_none_or(|volume| volume.files.is_some())).map(|node| json!(node.id)).collect()
+    };
+    shown["VolumeNodes"] = names.iter().map(|name| (name.clone(), having(name))).collect();
     shown["UnrelatedFiles"] =
         open_slots(service, &filled).into_iter().flat_map(|slot| unrelated_files(service, slot, &nodes)).collect();
     Ok(shown)

@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use serde_json::Value;
 use skep_explain::{FULL_DISK, Names, Swarm, needs_all_tasks};
+use skep_options::standby::COPIES;
 use skep_own_api::volumes::SwarmVolume;
 
 use super::entry;
@@ -169,8 +170,12 @@ async fn all(app: &App, client: &Client) -> Result<u8, Failure> {
     let mut services = skep_explain::troubled(services, &troubled, &nodes, now());
     let further = cut(&mut services);
     let mut tasks = Vec::new();
-    for service in &services {
+    for service in &mut services {
         tasks.extend(remaining_tasks(client, service).await?);
+        if service["Spec"]["Labels"][COPIES].is_string() {
+            // The list lacks the standbys that other services store for it.
+            service["Standbys"] = complete(client, service).await["Standbys"].take();
+        }
     }
     if needs_all_tasks(&tasks) {
         tasks = with_occupants(client, tasks, &nodes).await?;
@@ -191,12 +196,16 @@ async fn all(app: &App, client: &Client) -> Result<u8, Failure> {
     Ok(0)
 }
 
+/// Returns a service with default values, such as the number of replicas, and the standbys that it shares.
+async fn complete(client: &Client, service: &Value) -> Value {
+    let path = format!("/services/{}?volumes=1", escape(text(&service["ID"])));
+    client.call("GET", &path, None).await.unwrap_or_else(|_| service.clone())
+}
+
 async fn explain_service(app: &App, client: &Client, found: &Value, nodes: &[Value]) -> Result<(), Failure> {
     let id = found["ID"].as_str().unwrap_or_default();
     let tasks = tasks_of(client, id).await?;
-    // The complete service includes default values, such as the number of replicas, and the standbys that it shares.
-    let complete = client.call("GET", &format!("/services/{}?volumes=1", escape(id)), None).await;
-    let found = complete.unwrap_or_else(|_| found.clone());
+    let found = complete(client, found).await;
     let context = WhyContext::of(client, &found, &tasks, nodes).await?;
     print(&skep_explain::service(&found, &tasks, context.swarm(), &context.names, now()).text(now()))?;
     print(&hosts::failed_probe(app, &tasks).await.unwrap_or_default())?;

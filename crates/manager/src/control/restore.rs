@@ -43,7 +43,9 @@ pub(super) fn scheduled(store: &Store, volume: &str, flag: &str) -> Result<(Arc<
         let source = backups::sources(store, service, store.options(service.id).backup()?).remove(volume);
         let last = item.and_then(|item| item.last);
         let node = source.as_ref().and_then(|source| source.node).or(last.map(|last| last.node));
-        (item.is_some() || source.is_some()).then(|| ((last.map(|last| last.at), service.id), Arc::clone(service), node))
+        // A service remembers a volume that it no longer backs up until its next due time.
+        let rank = (source.is_some(), last.map(|last| last.at), service.id);
+        (item.is_some() || source.is_some()).then(|| (rank, Arc::clone(service), node))
     };
     if let Some((_, service, node)) = store.services().filter_map(candidate).max_by_key(|found| found.0) {
         return Ok((service, node));

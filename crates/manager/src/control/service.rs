@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use skep_options::{ServiceOptions, hosts};
+use skep_plan::heirs::Heirs;
 use skep_plan::{allocate, endpoints_compatible, next_revision};
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
@@ -193,10 +194,14 @@ pub(crate) async fn update(
                 shared.images.pin(store, Some(&old), &mut requested.task);
                 skep_options::volume::keep_one_copy(&old.spec, &mut requested);
             }
-            let all = replace_spec(store, &*shared.config.zones, &old, &requested, rollback, shared.clock.now())?;
+            let now = shared.clock.now();
+            let heirs = Heirs::of_updated(store, &old, &mut requested, rollback, now);
+            let all = replace_spec(store, &*shared.config.zones, &old, &requested, rollback, now)?;
             let mut reads = validate::reads_of_files(store, &requested.task.container);
             reads.push((ObjectKey::Service(old.id), old.meta.version));
-            Ok((Transaction::new(shared.clock.now(), reads, all), ()))
+            let mut transaction = Transaction::new(now, reads, all);
+            heirs.add_to(&mut transaction);
+            Ok((transaction, ()))
         })
         .await?;
     Ok(ControlResponse::Done)
@@ -306,7 +311,7 @@ pub(crate) async fn remove(shared: &Shared, target: &str) -> Result<ControlRespo
             // Clients remove the services of a stack concurrently. One of the requests must see that it is the last, and delete the history.
             let sibling = history::sibling(store, &old).map(|other| (ObjectKey::Service(other.id), other.meta.version));
             let mut transaction = Transaction::new(now, sibling.into_iter().collect(), ops);
-            skep_plan::heirs::Heirs::of_removed(store, &old, now).add_to(&mut transaction);
+            Heirs::of_removed(store, &old, now).add_to(&mut transaction);
             Ok((transaction, ()))
         })
         .await?;

@@ -1,11 +1,13 @@
 //! Gives services the standbys and backups of the swarm's settings. Their own labels have priority.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use skep_options::protect::{self, Settings, Target};
 use skep_options::{EXPIRES, ServiceOptions, backup, standby};
 use skep_state::Store;
 use skep_types::history::COMPOSE_LABEL;
+use skep_types::object::Service;
 use skep_types::spec::{MountKind, ServiceSpec};
 use skep_types::stack_plan::{PlacementCause, StackPlan, StackService};
 
@@ -144,6 +146,31 @@ fn standby_ended_by<'a>(group: impl Iterator<Item = &'a ServiceSpec>, spec: &Ser
     }
     let label = standby::COPIES;
     labelled.first().map(|other| format!("{label} of {} also applies to it. Give it {label}=2", other.name))
+}
+
+/// Plans the labels of some services of a stack together with its `others`, which stay as they are deployed. Returns those of the others
+/// that need further labels: the service that has made their backups may no longer share a volume with them.
+pub(super) fn plan_beside(
+    store: &Store,
+    services: &mut Vec<StackService>,
+    others: &[&Arc<Service>],
+    stack_plan: &mut StackPlan,
+) -> Vec<StackService> {
+    let is_other = |spec: &ServiceSpec| others.iter().any(|other| other.spec.name == spec.name);
+    let count = services.len();
+    services.extend(others.iter().map(|other| StackService { spec: other.spec.clone(), ..StackService::default() }));
+    plan(store, services, &|spec| !is_other(spec) || is_of_up(store, spec), stack_plan);
+    let completed = services.drain(count..).zip(others).filter_map(|(planned, other)| completed(&other.spec, &planned.spec));
+    completed.map(|spec| StackService { spec, ..StackService::default() }).collect()
+}
+
+/// Returns a spec with the labels of the swarm that `planned` has and it lacks, if there are any.
+pub(crate) fn completed(spec: &ServiceSpec, planned: &ServiceSpec) -> Option<ServiceSpec> {
+    let mut labels = spec.labels.clone();
+    for (label, value) in planned.labels.iter().filter(|(label, _)| protect::has_added(&planned.labels, label)) {
+        protect::add(&mut labels, label, value);
+    }
+    (labels != spec.labels).then(|| ServiceSpec { labels, ..spec.clone() })
 }
 
 fn backup_labels<'a>(spec: &ServiceSpec, target: Target<'a>) -> Vec<(&'static str, &'a str)> {

@@ -4,6 +4,7 @@
 
 mod compose;
 mod data;
+mod heirs;
 mod removal;
 mod versions;
 

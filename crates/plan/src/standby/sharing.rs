@@ -19,14 +19,20 @@ const MAX_FAILOVERS: usize = 32;
 
 /// Returns the standby that another service or slot keeps for the volumes of a slot. Two of them would grant leases for the same files.
 pub(super) fn shared<'a>(store: &'a Store, service: &'a Service, slot: u64) -> Option<&'a Standby> {
-    let ties = volume::tied(store, volume::names(store, service, slot));
+    let names = volume::names(store, service, slot);
+    let ties = volume::tied(store, names.iter().cloned());
+    let holder = |name: &String| store.volume(name).map(|record| record.holder);
+    // A waiting service can tie volumes on several nodes. Each of these nodes needs its own standby.
+    let home = names.iter().find_map(holder);
+    let is_beside =
+        |name: &String| ties.volumes.contains(name) && home.zip(holder(name)).is_none_or(|(home, other)| home == other);
     let others =
         ties.users.iter().filter(|user| user.service.id != service.id).filter_map(|user| store.service(user.service.id));
     let own = service.standbys.iter().filter(|standby| standby.slot != slot);
     others
         .flat_map(|other| &other.standbys)
         .chain(own)
-        .find(|standby| standby.volumes.iter().any(|name| ties.volumes.contains(name)))
+        .find(|standby| standby.volumes.iter().any(|name| names.contains(name) || is_beside(name)))
 }
 
 /// Gives the standby of a removed slot to a remaining one with the same volumes, which would otherwise be unprotected until a new copy is

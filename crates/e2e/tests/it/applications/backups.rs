@@ -22,6 +22,35 @@ impl Project {
 }
 
 #[test]
+fn changes_of_single_services_leave_no_volume_without_backups() {
+    needs!();
+    let shop = Project::on(1);
+    let file = "services:
+  a: {<<: *idle, volumes: ['one:/1']}
+  b: {<<: *idle, volumes: ['one:/1', 'two:/2']}
+  c: {<<: *idle, volumes: ['two:/2', 'three:/3']}
+  d: {<<: *idle, volumes: ['three:/3', 'four:/4']}
+  e: {<<: *idle, volumes: ['four:/4']}
+volumes: {one: , two: , three: , four: }";
+    let _ = shop.up(file, "").ok();
+    shop.protect();
+    let is_backed_up = |service: &str, volume: &str| {
+        let _ = shop.skep(&format!("volume backup shop_{volume}")).ok();
+        shop.bed.await_text("manager", &format!("skep why shop_{service}"), &format!("Backup of shop_{volume}"));
+    };
+    // Its previous spec is from before the protection.
+    let _ = shop.skep("service rollback --quiet shop_a").ok();
+    is_backed_up("a", "four");
+    let plan = shop.up(&file.replace("'one:/1', 'two:/2'", "'one:/1'"), "--yes b").ok();
+    assert!(plan.contains("shop_c"), "{plan}");
+    is_backed_up("c", "four");
+    let _ = shop.skep("service update --quiet --mount-rm /3 shop_c").ok();
+    is_backed_up("d", "four");
+    let _ = shop.skep("service rm shop_d").ok();
+    is_backed_up("e", "four");
+}
+
+#[test]
 fn protected_directory_survives_its_node_and_returns() {
     needs!();
     let shop = Project::of(Testbed::swarm_with_defaults(3, 3));

@@ -50,7 +50,8 @@ pub(super) fn ties(plan: &StackPlan) -> Vec<Option<u128>> {
 
 pub(super) fn carry_out(store: &mut Store, plan: &StackPlan) {
     for (id, service) in (1..).zip(&plan.services) {
-        write(store, Op::PutService(Box::new(Service::new(ServiceId(id), service.spec.clone(), Time(1)))));
+        let id = service.old.as_ref().map_or(ServiceId(id), |old| old.id);
+        write(store, Op::PutService(Box::new(Service::new(id, service.spec.clone(), Time(1)))));
     }
 }
 

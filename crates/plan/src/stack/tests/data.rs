@@ -61,7 +61,7 @@ fn deployed(has_services: bool) -> Store {
     store
 }
 
-fn set_target(store: &mut Store, to: Option<&str>) {
+pub(super) fn set_target(store: &mut Store, to: Option<&str>) {
     let labels = to.into_iter().flat_map(|to| [(protect::TO, to), (protect::SECRET, "key")]);
     let spec = ClusterSpec {
         labels: labels.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
@@ -161,48 +161,6 @@ fn service_that_loses_its_protection_to_the_label_of_another_one_is_named() {
         set_target(&mut store, Some("s3://b"));
         let plan = deploy(&store, goal(services.to_vec(), &[]));
         assert_eq!(plan.placements.iter().map(|(name, _)| name).collect::<Vec<_>>(), expected, "{label}={value}");
-    }
-}
-
-#[test]
-fn removal_of_any_service_leaves_the_rest_protected_as_by_a_deploy() {
-    let own = [
-        ("a", "b"),
-        ("skep.backup", "@hourly"),
-        ("skep.backup", "off"),
-        ("skep.backup.dump", "dump"),
-        ("skep.volume.copies", "2"),
-    ];
-    for ((label, value), case) in own.into_iter().flat_map(|label| (0..18).map(move |case| (label, case))) {
-        let mut services = vec![service("x", &["one"]), service("y", &["one", "two"]), service("z", &["two"])];
-        services[case % 3].spec.labels.insert(label.to_owned(), value.to_owned());
-        // Several tasks have their own files, for which there is no record.
-        services[2].spec.mode = skep_types::spec::ServiceMode::Replicated { replicas: 1 + case as u64 / 9 };
-        let mut store = swarm();
-        set_target(&mut store, Some("s3://b"));
-        let plan = deploy(&store, goal(services.clone(), &[]));
-        carry_out(&mut store, &plan);
-        let old = std::sync::Arc::clone(store.service_by_name(&services[case / 3 % 3].spec.name).unwrap());
-        let mut removal = Transaction::new(Time(1), vec![], vec![Op::DeleteService(old.id)]);
-        crate::heirs::Heirs::of_removed(&store, &old, Time(1)).add_to(&mut removal);
-        for op in removal.ops {
-            if let Op::PutService(heir) = &op
-                && store.options(heir.id).backup().is_none()
-            {
-                assert_eq!(
-                    heir.backup.is_some(),
-                    protect::has_added(&heir.spec.labels, "skep.backup"),
-                    "{label}={value}, case {case}"
-                );
-            }
-            write(&mut store, op);
-        }
-        let next = super::plan(&store, "shop", &|| Ok(Stack::default()), &StackGoal::Protected).unwrap();
-        let sorted = |spec: &ServiceSpec| spec.labels.keys().cloned().collect::<Vec<_>>();
-        for planned in &next.services {
-            let current = &store.service_by_name(&planned.spec.name).unwrap().spec;
-            assert_eq!(sorted(current), sorted(&planned.spec), "{label}={value}, case {case}");
-        }
     }
 }
 

@@ -119,3 +119,23 @@ fn untied_service_gets_its_own_standby_only_after_the_shared_one_has_ended() {
     }
     assert_eq!((w.standbys(), &w.store.service(OTHER).unwrap().standbys[0].volumes[..]), (vec![], &["logs".to_owned()][..]));
 }
+
+#[test]
+fn service_that_waits_for_volumes_on_two_nodes_prevents_no_standby() {
+    let mut w = Testbed::protected(3);
+    let old = w.standby();
+    let mut other = ServiceSpec { name: "other".into(), mode: ServiceMode::Replicated { replicas: 1 }, ..empty_spec() };
+    with_standby(&mut other, "logs");
+    w.service_of(OTHER, other.clone());
+    w.follow(&StandbyReports::new());
+    let second = advance(&w.store, w.store.service(OTHER).unwrap(), &StandbyReports::new(), w.now, &mut || 7);
+    w.write(second.into_iter().flat_map(|step| step.ops).collect());
+    assert_ne!(w.store.service(OTHER).unwrap().standbys[0].primary, old.primary);
+    other.name = "link".into();
+    other.task.container.mounts.push(Mount { source: "pg".into(), target: "/pg".into(), ..Mount::default() });
+    w.service_of(LINK, other);
+    let db = Service { standbys: Vec::new(), ..Service::clone(w.store.service(S).unwrap()) };
+    w.write(vec![Op::PutService(Box::new(db))]);
+    w.follow(&StandbyReports::new());
+    assert_eq!((w.standby().primary, w.standby().volumes), (old.primary, old.volumes));
+}
