@@ -193,12 +193,17 @@ pub(crate) async fn volumes(
     volumes.retain(|v| v.driver() == "local" && (all || v.anonymous) && users(&containers, v) == 0);
     // The files in a directory of the user would stay.
     volumes.retain(|v| filter.matches(v.created, &v.labels) && !v.labels.contains_key(DIRECTORY_LABEL));
-    if volumes.iter().any(is_of_swarm) {
-        // A service that sleeps or is stopped has no container.
-        let needed = app.cluster.needed_volumes().await;
-        let needed = needed
-            .inspect_err(|error| tracing::warn!(%error, "prune: the volumes of services stay, because no manager answers"));
-        volumes.retain(|v| !is_of_swarm(v) || needed.as_ref().is_ok_and(|needed| !needed.contains_key(&v.name)));
+    if volumes.iter().any(|v| !v.anonymous || is_of_swarm(v)) {
+        // A service that sleeps or is stopped has no container. After a recovery, it has not even used its files yet.
+        match app.cluster.needed_volumes().await {
+            Ok(needed) => volumes.retain(|v| !needed.contains_key(&v.name)),
+            Err(error) if volumes.iter().any(is_of_swarm) => {
+                tracing::warn!(%error, "prune: the volumes of services stay, because no manager answers");
+                volumes.retain(|v| !is_of_swarm(v));
+            }
+            // The host may be in no swarm.
+            Err(_) => {}
+        }
     }
     for v in volumes {
         let size = app.volumes.size(&v.name).await.unwrap_or(0);

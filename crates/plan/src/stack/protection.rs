@@ -33,11 +33,11 @@ fn needs_node(spec: &ServiceSpec) -> bool {
 }
 
 /// Returns the positions of the services that share volumes, which are copied together.
-fn groups(services: &[StackService]) -> Vec<BTreeSet<usize>> {
+pub(super) fn groups<'a>(specs: impl Iterator<Item = &'a ServiceSpec>) -> Vec<BTreeSet<usize>> {
     let mut all: Vec<(BTreeSet<usize>, BTreeSet<String>)> = Vec::new();
-    for (position, service) in services.iter().enumerate() {
+    for (position, spec) in specs.enumerate() {
         let mut members = BTreeSet::from([position]);
-        let mut names = volumes(&service.spec);
+        let mut names = volumes(spec);
         let related: Vec<_> = all.extract_if(.., |(_, other)| !other.is_disjoint(&names)).collect();
         for (other_members, other_names) in related {
             members.extend(other_members);
@@ -71,7 +71,7 @@ pub(super) fn plan(store: &Store, services: &mut [StackService], applies: &dyn F
         protect::remove(labels, |label| !keeps_target || label == standby::COPIES);
     }
     let Some(settings) = settings else { return };
-    for group in groups(services) {
+    for group in groups(services.iter().map(|service| &service.spec)) {
         let specs = || group.iter().map(|position| &services[*position].spec);
         let is_tied = specs().any(needs_node);
         let has_standby_label = specs().any(|spec| spec.labels.contains_key(standby::COPIES));

@@ -58,6 +58,12 @@ pub fn has_files(volume: &NodeVolume) -> bool {
     volume.files.is_some() && !volume.is_empty
 }
 
+/// True for files from a backup that no task has used since. A restore discards the files that it replaces, and keeps their generation.
+pub(super) fn is_restored(volume: &NodeVolume) -> bool {
+    let both = volume.files.zip(volume.discarded);
+    both.is_some_and(|(files, replaced)| files.installed.is_some() && files.stamp.generation <= replaced.stamp.generation)
+}
+
 /// True if a node has files under the name of a volume that are no earlier copy of it.
 pub(crate) fn has_unrelated_files(store: &Store, node: &Node, name: &str) -> bool {
     let origin = store.volume(name).and_then(|record| record.claim.files.origin());
@@ -75,8 +81,13 @@ pub(super) fn search(store: &Store, name: &str, home: Option<NodeId>, constraint
     if let [node] = nodes(&|_, volume| newest > 0 && generation(volume) == newest)[..]
         && !with_files.is_empty()
     {
-        // If a user has removed the newest files, the task starts empty there, and not with an old copy elsewhere.
-        return Location::At(node);
+        // If a user has removed the newest files, the task starts with a restored backup, or else empty, but not with an old copy.
+        let restored = if with_files.contains(&node) { Vec::new() } else { nodes(&|_, volume| is_restored(volume)) };
+        return match restored[..] {
+            [] => Location::At(node),
+            [node] => Location::At(node),
+            _ => Location::Unclear(name.to_owned(), restored),
+        };
     }
     // With Docker, a constraint is the way to choose between files.
     let permitted = nodes(&|node, volume| has_files(volume) && fits_all(constraints, node));

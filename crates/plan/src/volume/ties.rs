@@ -166,5 +166,8 @@ pub fn needed_on(store: &Store, node: NodeId) -> BTreeMap<String, Option<String>
         let is_directory = store.nodes_with_volume(name).any(|(node, _)| node.directory(name).is_some());
         (user.is_some() || is_directory).then(|| (name.clone(), user.map(|user| user.service.spec.name.clone())))
     };
-    intact.filter_map(with_user).collect()
+    // Files that were restored for a stopped service get their record with its next task.
+    let reported = store.node(node).into_iter().flat_map(|node| &node.description.volumes).flat_map(|volumes| &volumes.by_name);
+    let restored = reported.filter(|(name, volume)| super::locate::is_restored(volume) && store.volume(name).is_none());
+    intact.chain(restored.map(|(name, _)| name)).filter_map(with_user).collect()
 }

@@ -102,6 +102,40 @@ fn protected_directory_survives_its_node_and_returns() {
 }
 
 #[test]
+fn removed_volumes_that_are_restored_on_another_node_are_used() {
+    needs!();
+    let shop = Project::on(2);
+    let file = |rest: &str| {
+        format!(
+            "services:
+  db: {{<<: *idle, volumes: ['data:/d'], {rest}}}
+  web: {{<<: *idle, volumes: ['data:/d', 'uploads:/u'], {rest}}}
+volumes: {{data: , uploads: }}"
+        )
+    };
+    shop.protect();
+    let _ = shop.up(&file("deploy: {placement: {constraints: [node.role==worker]}}"), "").ok();
+    let _ = shop.inside("shop_web", "echo orders > /d/rows; echo photo > /u/rows").ok();
+    let _ = shop.skep("volume backup shop_data").ok();
+    let _ = shop.skep("down").ok();
+    for volume in ["shop_data", "shop_uploads"] {
+        wait("the removal", || that(shop.skep(&format!("volume rm --node worker1 {volume}")).code == 0, "in use"));
+    }
+    wait("the end of the records", || {
+        let records = shop.bed.api("manager", "GET", "/skep/v1/swarm-volumes", None).unwrap_or_default();
+        that(records.as_array().is_some_and(Vec::is_empty), records)
+    });
+    for volume in ["shop_data", "shop_uploads"] {
+        shop.up(&file(""), "").fails(&format!("{volume} starts as a new volume"));
+        let _ = shop.skep(&format!("volume restore {volume} --node manager --key skep-recovery.key")).ok();
+    }
+    let _ = shop.up(&file("deploy: {replicas: 0}"), "").ok();
+    assert!(!shop.skep("volume prune --all --force").ok().contains("shop_"));
+    let _ = shop.up(&file("deploy: {replicas: 1}"), "").ok();
+    assert_eq!(shop.inside("shop_web", "cat /d/rows /u/rows").ok(), "orders\nphoto");
+}
+
+#[test]
 fn second_swarm_is_offered_the_backups_and_deletes_none() {
     needs!();
     let bed = Testbed::bare(2, &[]);

@@ -353,6 +353,17 @@ fn standby_gets_all_of_a_direct_write_that_outlasts_a_pass() {
 }
 
 #[test]
+fn list_of_problems_shows_a_standby_that_another_service_stores() {
+    needs!();
+    let Some(db) = Database::start("2s") else { return skip("needs the static busybox") };
+    let [_, second] = db.await_standby("current");
+    let line = "service create -d --name side -l skep.volume.copies=2 --restart-delay 0s --mount src=a,dst=/a busybox sh -c";
+    let fails_twice = "echo >> /a/starts; [ $(wc -l < /a/starts) -gt 2 ] && sleep 100000";
+    let _ = db.docker("manager", &line.split(' ').chain([fails_twice]).collect::<Vec<_>>()).ok();
+    db.await_text("manager", "skep why", &format!("side.1: its standby on {second} is up to date"));
+}
+
+#[test]
 fn outdated_standby_takes_over_only_on_request() {
     needs!();
     let Some(db) = Database::start("2s") else { return skip("needs the static busybox") };

@@ -97,3 +97,18 @@ fn deploy_of_one_service_leaves_the_stack_protected() {
         });
     }
 }
+
+#[test]
+fn backups_are_searched_for_all_slots_and_all_services_that_share_volumes() {
+    let mut services = vec![service("x", &["one"]), service("y", &["one", "two"]), service("q", &["q-{{.Task.Slot}}"])];
+    services[2].spec.mode = ServiceMode::Replicated { replicas: 2 };
+    let mut store = swarm();
+    set_target(&mut store, Some("s3://b"));
+    let names = |store: &Store, plan| new_volumes(store, plan).into_iter().flat_map(|new| new.names).collect::<Vec<_>>();
+    let plan = deploy(&store, goal(services.clone(), &[]));
+    assert_eq!(names(&store, &plan), ["one", "two", "q-1", "q-2"]);
+    carry_out(&mut store, &plan);
+    let mut files = goal(vec![service("y", &["one", "three"])], &[]);
+    files.kept = ["x".to_owned(), "q".to_owned()].into();
+    assert_eq!(names(&store, &deploy(&store, files)), ["one", "three"]);
+}
