@@ -44,11 +44,12 @@ pub fn question(name: &str, question: &Question) -> String {
             "{name}: {path} is not the directory that had its files. It continues with those that are there now, if any"
         ),
         Question::BackupsUnknown(cause) => format!("{name}: its new volumes start empty, and may have backups: {cause}"),
-        Question::HasBackups { volume, to, time } => {
+        Question::HasBackups { volume, to, time, node } => {
+            let node = node.as_ref().map(|node| format!(" --node {node}")).unwrap_or_default();
             let (date, time, _) = skep_units::date::split(time.0.into());
             format!(
                 "{name}: {volume} starts as a new volume, but {to} has a backup of it from {date} {time} UTC. To restore that first: \
-                 skep volume restore {volume} --from {to} --key FILE"
+                 skep volume restore {volume}{node} --from {to} --key FILE"
             )
         }
         Question::VolumeOptions(volume) => format!(

@@ -36,6 +36,7 @@ pub use self::backups::{NewVolumes, new_volumes};
 pub use self::effects::add_effects;
 pub use self::files::named_by;
 pub(crate) use self::protection::completed;
+pub use self::protection::only_protects;
 pub use self::questions::label_of;
 pub use self::ties::simulate_adoption;
 use crate::deploy::runs_at_each_update;

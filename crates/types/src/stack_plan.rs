@@ -313,6 +313,8 @@ pub enum Question {
         to: String,
         /// Time of the newest one.
         time: Time,
+        /// Name of the node with the other volumes of its services, if they have any.
+        node: Option<String>,
     },
 }
 

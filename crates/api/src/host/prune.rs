@@ -201,7 +201,7 @@ pub(crate) async fn volumes(
                 tracing::warn!(%error, "prune: the volumes of services stay, because no manager answers");
                 volumes.retain(|v| !is_of_swarm(v));
             }
-            // The host may be in no swarm.
+            // As far as this node knows, no service has used them.
             Err(_) => {}
         }
     }

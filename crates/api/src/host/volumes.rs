@@ -135,7 +135,7 @@ pub(crate) async fn remove(
     }
     if !force
         && let Ok(volume) = app.volumes.get(&name).await
-        && is_of_swarm(&volume)
+        && (is_of_swarm(&volume) || !volume.anonymous)
         // Otherwise the engine refuses, with the text of Docker.
         && users(&admission::containers(&app).await?, &volume) == ended.len()
     {
@@ -143,7 +143,9 @@ pub(crate) async fn remove(
             Ok(service) => {
                 service.map(|service| format!("the service {service} has its files in it: remove the service first"))
             }
-            Err(error) => Some(format!("a service may have its files in it: {}. Try again", error.plain())),
+            Err(error) => {
+                is_of_swarm(&volume).then(|| format!("a service may have its files in it: {}. Try again", error.plain()))
+            }
         };
         if let Some(refusal) = refusal {
             return Err(ApiError::new(Code::Conflict, format!("remove {name}: {refusal}, or add --force")));

@@ -279,7 +279,10 @@ fn revise(
         ops.push(put(old.revision));
     }
     service.spec = requested.clone();
-    service.previous_spec = Some(Box::new(old.spec.clone()));
+    // A rollback keeps the protection, so it must undo the change before that.
+    if rollback || old.previous_spec.is_none() || !skep_plan::stack::only_protects(&old.spec, requested) {
+        service.previous_spec = Some(Box::new(old.spec.clone()));
+    }
     // Jobs have no rolling updates: the next iteration uses the restored spec immediately.
     service.update_status = (rollback && !requested.mode.is_job()).then(|| UpdateStatus {
         state: UpdateState::RollbackStarted,

@@ -32,7 +32,10 @@ pub(super) async fn add_questions(shared: &Shared, store: &Store, tables: &Store
                     |name: &String| new.names.contains(name) && still_new.iter().all(|other| !other.names.contains(name));
                 found.retain(|backup| !has_arrived(&backup.volume));
                 plan.questions.extend(found.into_iter().map(|BackupInfo { volume, time, .. }| {
-                    (new.service.clone(), Question::HasBackups { volume, to: new.settings.to.clone(), time })
+                    (
+                        new.service.clone(),
+                        Question::HasBackups { volume, to: new.settings.to.clone(), time, node: new.node.clone() },
+                    )
                 }));
             }
             Err(cause) => plan.questions.push((new.service, Question::BackupsUnknown(cause))),

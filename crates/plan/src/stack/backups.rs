@@ -24,6 +24,8 @@ pub struct NewVolumes {
     pub settings: Backup,
     /// Names of the volumes.
     pub names: Vec<String>,
+    /// Name of the node with the other volumes of the services that share them. A task needs all of them on one node.
+    pub node: Option<String>,
 }
 
 /// Returns the volumes in the backups of the tasks that a service gets with this spec.
@@ -73,7 +75,13 @@ pub fn new_volumes(store: &Store, plan: &StackPlan) -> Vec<NewVolumes> {
             let is_first = |name: &String| named.insert((name.clone(), settings.to.clone()));
             let names: Vec<String> = volumes(store, spec).into_iter().filter(starts_empty).filter(is_first).collect();
             if !names.is_empty() {
-                all.push(NewVolumes { service: spec.name.clone(), settings, names });
+                // Names with placeholders have no record, and their slots may be on different nodes.
+                let plain = group.iter().flat_map(|position| backup::volumes(&specs[*position].task.container));
+                let holder = plain
+                    .filter(|other| names.iter().all(|name| name != other))
+                    .find_map(|name| store.node(store.volume(name)?.holder));
+                let node = holder.filter(|node| node.accepts_tasks()).map(|node| node.name().to_owned());
+                all.push(NewVolumes { service: spec.name.clone(), settings, names, node });
             }
         }
     }

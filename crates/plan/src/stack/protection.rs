@@ -8,7 +8,7 @@ use skep_options::{EXPIRES, ServiceOptions, backup, standby};
 use skep_state::Store;
 use skep_types::history::COMPOSE_LABEL;
 use skep_types::object::Service;
-use skep_types::spec::{MountKind, ServiceSpec};
+use skep_types::spec::{Labels, MountKind, ServiceSpec};
 use skep_types::stack_plan::{PlacementCause, StackPlan, StackService};
 
 use super::ties::{names_node, needs_host};
@@ -170,7 +170,29 @@ pub(crate) fn completed(spec: &ServiceSpec, planned: &ServiceSpec) -> Option<Ser
     for (label, value) in planned.labels.iter().filter(|(label, _)| protect::has_added(&planned.labels, label)) {
         protect::add(&mut labels, label, value);
     }
+    // Another order of the added labels would count as a change in the next plan.
+    let labels = if labels != spec.labels && is_same(&labels, &planned.labels) { planned.labels.clone() } else { labels };
     (labels != spec.labels).then(|| ServiceSpec { labels, ..spec.clone() })
+}
+
+/// True if labels differ at most in the order of the added ones.
+fn is_same(one: &Labels, other: &Labels) -> bool {
+    let is_equal = |(label, value): (&String, &String)| {
+        label == protect::ADDED
+            || (other.get(label) == Some(value) && protect::has_added(one, label) == protect::has_added(other, label))
+    };
+    one.len() == other.len() && one.iter().all(is_equal)
+}
+
+/// True if a new spec differs from the old one, but only in the labels of the swarm's settings.
+#[must_use]
+pub fn only_protects(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    let own = |spec: &ServiceSpec| {
+        let mut spec = spec.clone();
+        protect::remove(&mut spec.labels, |_label| true);
+        spec
+    };
+    old.labels.get(protect::ADDED) != new.labels.get(protect::ADDED) && own(old) == own(new)
 }
 
 fn backup_labels<'a>(spec: &ServiceSpec, target: Target<'a>) -> Vec<(&'static str, &'a str)> {

@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 
 use skep_state::Store;
 use skep_types::NodeId;
-use skep_types::object::{Node, Task};
+use skep_types::object::{Node, Service, SlotKey, Task};
+use skep_types::spec::ServiceMode;
 use skep_types::stamp::{Admission, NodeVolume};
-use skep_types::volume_record::VolumeRecord;
+use skep_types::volume_record::{MAX_SLOT, VolumeRecord};
 
+use super::ties::names;
 use crate::constraint::fits_all;
 use crate::moving;
 
@@ -62,6 +64,31 @@ pub fn has_files(volume: &NodeVolume) -> bool {
 pub(super) fn is_restored(volume: &NodeVolume) -> bool {
     let both = volume.files.zip(volume.discarded);
     both.is_some_and(|(files, replaced)| files.installed.is_some() && files.stamp.generation <= replaced.stamp.generation)
+}
+
+/// Returns the next slots that a service has never had, as far as their volumes were restored, with the nodes of these. After a recovery,
+/// no task leads to the files of a stopped service or a removed slot.
+pub(super) fn restored_slots(store: &Store, service: &Service) -> Vec<(u64, NodeId)> {
+    let replicas = match service.spec.mode {
+        ServiceMode::Replicated { replicas } if super::has_volumes(service) => replicas,
+        _ => return Vec::new(),
+    };
+    let is_new = |slot: &u64| {
+        service.volume_nodes.iter().all(|(known, _)| known != slot)
+            && store.tasks_of_slot(service.id, SlotKey::number(*slot)).next().is_none()
+    };
+    let restored = |name: &String| match search(store, name, None, &[]) {
+        Location::At(node) => is_restored(&store.node(node)?.volume(name)?).then_some(node),
+        _ => None,
+    };
+    let home = |slot: u64| {
+        let shared = if slot == 1 { BTreeSet::new() } else { names(store, service, 1) };
+        Some((
+            slot,
+            names(store, service, slot).difference(&shared).filter(|name| store.volume(name).is_none()).find_map(restored)?,
+        ))
+    };
+    (replicas.saturating_add(1)..=MAX_SLOT).filter(is_new).map_while(home).collect()
 }
 
 /// True if a node has files under the name of a volume that are no earlier copy of it.

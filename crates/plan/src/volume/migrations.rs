@@ -8,21 +8,22 @@ use skep_types::NodeId;
 use skep_types::object::{Service, SlotKey, Task};
 use skep_types::stamp::ClaimedFiles;
 
-use super::locate::{Location, has_unrelated_files, search};
+use super::locate::{Location, has_unrelated_files, restored_slots, search};
 use super::records::{is_displaced, is_live, put, record_at, record_files};
 use super::ties::{names, names_of};
 use crate::draft::Draft;
 use crate::moving;
 
-/// Records the volumes of a service's slots that were scaled down without records. The homes of such slots follow their records.
+/// Records the volumes of a service's slots that were scaled down or restored without records. The homes of such slots follow their records.
 pub(crate) fn adopt_stopped(draft: &mut Draft<'_>, service: &Service) {
     let mut homes = service.volume_nodes.clone();
+    homes.extend(restored_slots(&draft.tables, service));
+    let is_only = service.spec.mode.replicas() == 0 && homes.len() == 1;
     for (slot, home) in &mut homes {
         if draft.tables.tasks_of_slot(service.id, SlotKey::number(*slot)).next().is_some() {
             continue;
         }
         // Several slots have had their own files under a name that they share.
-        let is_only = service.spec.mode.replicas() == 0 && service.volume_nodes.len() == 1;
         let shared = if is_only { BTreeSet::new() } else { names(&draft.tables, service, slot.saturating_add(1)) };
         for name in &names(&draft.tables, service, *slot) - &shared {
             if draft.tables.volume(&name).is_none()

@@ -59,6 +59,10 @@ impl StackChange<'_> {
         for service in &self.stack.services {
             out.extend(planned.get(service.name.as_str()).map(|one| self.lines(one, &service.body, &planned, width)));
         }
+        // Services that were not selected follow if they take over the protection of a volume.
+        for other in self.plan.services.iter().skip(self.stack.services.len()) {
+            out += &self.lines(other, &other.spec, &planned, width);
+        }
         out
     }
 

@@ -33,6 +33,7 @@ fn changes_of_single_services_leave_no_volume_without_backups() {
   e: {<<: *idle, volumes: ['four:/4']}
 volumes: {one: , two: , three: , four: }";
     let _ = shop.up(file, "").ok();
+    let _ = shop.skep("service update --quiet --env-add BAD=1 shop_a").ok();
     shop.protect();
     let is_backed_up = |service: &str, volume: &str| {
         let _ = shop.skep(&format!("volume backup shop_{volume}")).ok();
@@ -40,9 +41,12 @@ volumes: {one: , two: , three: , four: }";
     };
     // Its previous spec is from before the protection.
     let _ = shop.skep("service rollback --quiet shop_a").ok();
+    assert!(!shop.inside("shop_a", "env").ok().contains("BAD"));
     is_backed_up("a", "four");
-    let plan = shop.up(&file.replace("'one:/1', 'two:/2'", "'one:/1'"), "--yes b").ok();
-    assert!(plan.contains("shop_c"), "{plan}");
+    let split = file.replace("'one:/1', 'two:/2'", "'one:/1'");
+    let plan = shop.up(&split, "--yes b").ok();
+    assert!(plan.contains("~ service shop_c"), "{plan}");
+    assert!(!shop.up(&split, "--dry-run").out.contains("~ service shop_c"));
     is_backed_up("c", "four");
     let _ = shop.skep("service update --quiet --mount-rm /3 shop_c").ok();
     is_backed_up("d", "four");
@@ -131,8 +135,37 @@ volumes: {{data: , uploads: }}"
     }
     let _ = shop.up(&file("deploy: {replicas: 0}"), "").ok();
     assert!(!shop.skep("volume prune --all --force").ok().contains("shop_"));
+    shop.skep("volume rm --node manager shop_uploads").fails("the service shop_web has its files in it");
+    shop.bed.await_text("manager", "skep volume ls --swarm --filter name=uploads", "shop_web");
+    let _ = shop.skep("volume backup shop_uploads").ok();
     let _ = shop.up(&file("deploy: {replicas: 1}"), "").ok();
     assert_eq!(shop.inside("shop_web", "cat /d/rows /u/rows").ok(), "orders\nphoto");
+
+    let _ = shop.skep("down").ok();
+    wait("the removal", || that(shop.skep("volume rm --node manager shop_data").code == 0, "in use"));
+    wait("the end of its record", || {
+        let records = shop.bed.api("manager", "GET", "/skep/v1/swarm-volumes", None).unwrap_or_default();
+        that(records.as_array().is_some_and(|records| records.len() == 1), records)
+    });
+    shop.up(&file(""), "").fails("skep volume restore shop_data --node manager --from");
+}
+
+#[test]
+fn directory_that_was_emptied_starts_only_with_consent() {
+    needs!();
+    let shop = Project::on(1);
+    let file = "services: {db: {<<: *idle, volumes: ['./data:/d']}}";
+    shop.write("data/rows", "1");
+    shop.protect();
+    let _ = shop.up(file, "").ok();
+    let _ = shop.skep(&format!("volume backup {}", shop.volume())).ok();
+    let _ = shop.skep("stack stop shop").ok();
+    std::fs::remove_file(shop.directory.join("data/rows")).expect("deleted");
+    shop.up(file, "").fails("has a backup of it from");
+    let _ = shop.skep("down").ok();
+    shop.up(file, "").fails("has a backup of it from");
+    let _ = shop.up(file, "--yes").ok();
+    assert_eq!(shop.up(file, "").ok(), "Stack shop is up to date");
 }
 
 #[test]

@@ -101,14 +101,15 @@ impl<'a> NodeFinder<'a> {
         for (path, name) in &self.facts.volumes {
             let Some(user) = services.iter().find(|service| service.paths.contains(path)) else { continue };
             let Some((volume, root)) = self.existing(path, name, services) else { continue };
-            self.compare(&user.spec.name, volume, root);
+            self.compare(&user.spec, volume, root);
             self.explain(services, path, volume);
             convert(services, path, volume, root);
         }
     }
 
     /// Compares the directory at a path with the files that the swarm uses for its volume.
-    fn compare(&mut self, service: &str, volume: &'a str, path: &str) {
+    fn compare(&mut self, spec: &ServiceSpec, volume: &'a str, path: &str) {
+        let service = spec.name.as_str();
         let store = self.store;
         let manager = self.facts.manager;
         let Some(record) = store.volume(volume) else {
@@ -130,9 +131,14 @@ impl<'a> NodeFinder<'a> {
         let answer = self.facts.directories.get(&(path.to_owned(), manager)).and_then(|seen| seen.ok());
         let seen = if is_in_project && record.holder == manager { answer } else { None };
         let is_outdated = is_missing(store, record) && users(store, volume).is_empty();
+        // The backups of a planned directory are searched before a service starts without its files.
+        let is_emptied = holder.and_then(|holder| holder.backups.get(volume)).is_some_and(|backup| backup.last.size > 0)
+            && !self.planned(volume, record.holder, path).has_files
+            && !spec.mode.is_stopped()
+            && users(store, volume).iter().all(|user| user.service.spec.mode.is_stopped());
         let is_replaced = match (own, seen) {
-            (Some(own), Some(seen)) if seen == Some(own.id) && own.path == path && !is_outdated => return,
-            // The project has moved, or the directory was restored a moment ago.
+            (Some(own), Some(seen)) if seen == Some(own.id) && own.path == path && !is_outdated && !is_emptied => return,
+            // The project has moved, or the directory was emptied, or restored a moment ago.
             (Some(own), Some(seen)) if seen == Some(own.id) => false,
             (Some(own), Some(_)) if own.path == path || is_missing(store, record) => true,
             // A path without files may be a mount point, so its tasks wait.
