@@ -78,7 +78,7 @@ pub(super) fn restored_slots(store: &Store, service: &Service) -> Vec<(u64, Node
             && store.tasks_of_slot(service.id, SlotKey::number(*slot)).next().is_none()
     };
     let restored = |name: &String| match search(store, name, None, &[]) {
-        Location::At(node) => is_restored(&store.node(node)?.volume(name)?).then_some(node),
+        Location::At(node) | Location::Prepared(node) => is_restored(&store.node(node)?.volume(name)?).then_some(node),
         _ => None,
     };
     let home = |slot: u64| {

@@ -167,6 +167,12 @@ impl Chosen {
             }
             _ => {}
         }
+        let undone = self.times(services).into_iter().flat_map(|times| migrations_after(services, *times.start()));
+        warnings.extend(undone.map(|name| {
+            format!(
+                "{name} has run after these backups. A deploy repeats it only if it changes: skep service update --force {name}"
+            )
+        }));
         let users: BTreeSet<&String> = self.groups.iter().flat_map(|(_, work)| &work.services).map(|user| &user.name).collect();
         let foreign = users.into_iter().filter(|name| !is_among(services, name));
         warnings.extend(foreign.map(|name| format!("{name} shares files with this stack, and restarts, too")));
@@ -175,6 +181,16 @@ impl Chosen {
         let files = self.groups.iter().map(|(_, work)| files(work));
         files.chain(warnings.iter().map(|warning| format!("WARNING: {warning}.\n"))).collect()
     }
+}
+
+/// Returns the jobs without a schedule whose last run began after a backup. A restore may undo their changes to the data.
+fn migrations_after(services: &[Value], time: i128) -> impl Iterator<Item = &str> {
+    let is_later = move |service: &&Value| {
+        let began = service["JobStatus"]["LastExecution"].as_str().and_then(parse_local);
+        // Backups have whole seconds.
+        service["Schedule"].is_null() && began.is_some_and(|began| began >= time + 1_000_000_000)
+    };
+    services.iter().filter(is_later).filter_map(|service| service["Spec"]["Name"].as_str())
 }
 
 /// Returns the version that was running at a time, if it is still listed. `versions` are newest first.

@@ -176,6 +176,55 @@ volumes: {uploads: {}}";
 }
 
 #[test]
+fn stopped_stack_has_its_volumes_after_a_recovery_and_a_restore_names_later_migrations() {
+    needs!();
+    let shop = Project::on(2);
+    let file = |version: u8| {
+        format!(
+            "services:
+  db: {{<<: *idle, volumes: ['./data:/d']}}
+  web: {{<<: *idle, volumes: ['uploads:/u'], depends_on: {{migrate: {{condition: service_completed_successfully}}}}}}
+  migrate: {{<<: *idle, command: 'echo {version}', restart: 'no'}}
+volumes: {{uploads: {{}}}}"
+        )
+    };
+    shop.write("data/rows", "orders");
+    let _ = shop.protect();
+    let _ = shop.up(&file(1), "").ok();
+    let directory = shop.volume();
+    for volume in [&directory, "shop_uploads"] {
+        let _ = shop.skep(&format!("volume backup {volume}")).ok();
+    }
+    // Backups have whole seconds.
+    let _ = shop.bed.sh("manager", "sleep 1").ok();
+    let _ = shop.up(&file(2), "").ok();
+    shop.skep("stack restore shop").fails("skep service update --force shop_migrate");
+
+    let _ = shop.skep("stack stop shop").ok();
+    shop.await_target("manager");
+    let time = shop.bed.sh("manager", "date +%FT%T; sleep 1").ok();
+    let _ = shop.skep("down").ok();
+    for volume in [&directory, "shop_uploads"] {
+        wait("the removal", || {
+            let run = shop.skep(&format!("volume rm {volume}"));
+            that(run.code == 0, run.err)
+        });
+    }
+    fs::remove_dir_all(shop.directory.join("data")).expect("deleted");
+    let recover = format!("recover --replace --at {time} shop");
+    wait("the report of the node", || that(shop.skep(&recover).err.contains("/shop/data\n"), "no restore is planned"));
+    let _ = shop.skep(&format!("{recover} --yes")).ok();
+    for (name, service) in [("data", "shop_db"), ("uploads", "shop_web")] {
+        shop.bed.await_text("manager", &format!("skep volume ls --swarm --filter name={name}"), service);
+    }
+    shop.write("data/rows", "damaged");
+    let _ = shop.skep(&format!("volume restore --yes {directory}")).ok();
+    let _ = shop.skep("volume restore --yes shop_uploads").ok();
+    let _ = shop.up(&file(2), "").ok();
+    assert_eq!(shop.inside("shop_db", "cat /d/rows").ok(), "orders");
+}
+
+#[test]
 fn directory_becomes_a_named_volume() {
     needs!();
     let shop = Project::on(2);
