@@ -124,6 +124,6 @@ mod tests {
             [false; 4]
         );
         assert!(voids("examples/a/compose.yaml"));
-        assert_eq!(["Cargo.toml", "crates/e2e/input.md", "crates/e2e/docs/host.sh"].map(voids), [true; 3]);
+        assert_eq!(["Cargo.toml", "crates/dev/e2e/input.md", "crates/dev/e2e/docs/host.sh"].map(voids), [true; 3]);
     }
 }

@@ -11,19 +11,19 @@ use std::process::ExitCode;
 use crate::workspace::{Workspace, read};
 
 mod api;
-#[path = "../../crates/cli/src/commands/container/flags.rs"]
+#[path = "../../crates/client/cli/src/commands/container/flags.rs"]
 #[allow(dead_code, reason = "the program uses all of it")]
 mod container;
 #[path = "../../crates/skep/src/daemon/config/table.rs"]
 #[allow(dead_code, reason = "the daemon uses all of it")]
 mod daemon;
-#[path = "../../crates/cli/src/grammar/flags.rs"]
+#[path = "../../crates/client/cli/src/grammar/flags.rs"]
 #[allow(dead_code, unreachable_pub, reason = "the program uses all of it")]
 mod flags;
-#[path = "../../crates/install/src/install/flags.rs"]
+#[path = "../../crates/client/install/src/install/flags.rs"]
 #[allow(dead_code, reason = "the program uses all of it")]
 mod install;
-#[path = "../../crates/options/src/table.rs"]
+#[path = "../../crates/base/options/src/table.rs"]
 #[allow(dead_code, unreachable_pub, reason = "the program uses all of it")]
 mod labels;
 

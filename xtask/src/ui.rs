@@ -1,4 +1,4 @@
-//! `cargo xtask ui`: builds the web page into `crates/ui/dist`. The result is committed, so that building Skep needs no Node.
+//! `cargo xtask ui`: builds the web page into `crates/server/ui/dist`. The result is committed, so that building Skep needs no Node.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -11,15 +11,15 @@ use crate::packages::{self, program};
 use crate::workspace::{Workspace, exit_code, passes, succeed};
 
 /// Part of the usage of `cargo xtask`.
-pub(crate) const USAGE: &str = "  ui                     build the web page into crates/ui/dist, which is committed
+pub(crate) const USAGE: &str = "  ui                     build the web page into crates/server/ui/dist, which is committed
   ui --check             fail if the committed files differ from a new build
   ui --test [ARGS…]      test the page in a browser; ARGS go to `node --test`
 ";
 
 /// Sources of the page.
-pub(crate) const WEB: &str = "crates/ui/web";
+pub(crate) const WEB: &str = "crates/server/ui/web";
 /// The built page.
-const DIST: &str = "crates/ui/dist";
+const DIST: &str = "crates/server/ui/dist";
 /// Suffix of the names of files with tests.
 const TEST: &str = ".test.mjs";
 /// Installed if the system's Node is too old for Vite, as on Debian 12.

@@ -21,10 +21,10 @@ use crate::workspace::{Workspace, exit_code, read, succeed};
 
 /// Usage text of `cargo xtask vm`.
 pub(crate) const USAGE: &str = "  vm [--kernel SUITE] [--hosts] [FILTER…]
-                         run the network tests (crates/linux/tests/net) on a Debian kernel in an emulated machine: all, or
+                         run the network tests (crates/host/linux/tests/net) on a Debian kernel in an emulated machine: all, or
                          those whose names contain a FILTER. Takes some minutes and needs root. SUITE is a Debian release:
                          bullseye (Linux 5.10), bookworm (6.1, the default) or trixie (6.12). With --hosts, run the tests of
-                         crates/e2e; without a FILTER, those whose results depend on cgroup v2 or systemd
+                         crates/dev/e2e; without a FILTER, those whose results depend on cgroup v2 or systemd
   vm --bench             measure an encrypted overlay in that machine, with the kernel's WireGuard and without it
   vm --systemd [--binary FILE]
                          check the debug build, or FILE, on one machine with systemd, cgroup v2, AppArmor and a firewall: limits,

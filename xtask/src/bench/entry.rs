@@ -1,4 +1,4 @@
-//! `cargo xtask bench entry`: from a Compose file to HTTPS (`crates/e2e`, module `entry`, and three tests).
+//! `cargo xtask bench entry`: from a Compose file to HTTPS (`crates/dev/e2e`, module `entry`, and three tests).
 
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};

@@ -1,4 +1,4 @@
-//! `cargo xtask bench hollow`: real managers and agents with simulated containers (`skep-hollow` of `crates/sim`).
+//! `cargo xtask bench hollow`: real managers and agents with simulated containers (`skep-hollow` of `crates/dev/sim`).
 
 use std::process::{Command, ExitCode};
 

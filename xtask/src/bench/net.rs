@@ -1,5 +1,5 @@
 //! `cargo xtask bench net`: measures the data plane with `skep-bench`, then endpoint changes and updates on a real
-//! swarm of five hosts (`crates/e2e`, module `live`).
+//! swarm of five hosts (`crates/dev/e2e`, module `live`).
 
 use std::process::{Command, ExitCode};
 

@@ -1,4 +1,4 @@
-//! `cargo xtask bench overload`: a large deployment on three hosts without free processor time (`crates/e2e`, module `overload`).
+//! `cargo xtask bench overload`: a large deployment on three hosts without free processor time (`crates/dev/e2e`, module `overload`).
 
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};

@@ -1,4 +1,4 @@
-//! `cargo xtask bench page`: measures the streams of the web page on a swarm of three hosts (`crates/e2e`, module `page`).
+//! `cargo xtask bench page`: measures the streams of the web page on a swarm of three hosts (`crates/dev/e2e`, module `page`).
 
 use std::process::{Command, ExitCode};
 

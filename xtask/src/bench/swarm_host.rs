@@ -1,4 +1,4 @@
-//! `cargo xtask bench swarm-host`: compares the swarm socket with the sockets of its hosts (`crates/e2e`, program `swarm-host`).
+//! `cargo xtask bench swarm-host`: compares the swarm socket with the sockets of its hosts (`crates/dev/e2e`, program `swarm-host`).
 
 use std::process::{Command, ExitCode};
 

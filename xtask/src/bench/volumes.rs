@@ -1,4 +1,4 @@
-//! `cargo xtask bench volumes`: PostgreSQL under load is moved, copied to a standby, and backed up (`crates/e2e`, program `volumes`). The
+//! `cargo xtask bench volumes`: PostgreSQL under load is moved, copied to a standby, and backed up (`crates/dev/e2e`, program `volumes`). The
 //! part `files` observes the standby of 100,000 small files instead, and `idle` the cost of 50 volumes without changes.
 
 use std::process::{Command, ExitCode};

@@ -6,7 +6,7 @@ use crate::test::E2E;
 use crate::ui::WEB;
 
 /// The directory of the end-to-end tests.
-pub(crate) const TESTS: &str = "crates/e2e/tests/it/";
+pub(crate) const TESTS: &str = "crates/dev/e2e/tests/it/";
 /// Files that affect all crates.
 const SHARED: [&str; 5] = ["Cargo.toml", "Cargo.lock", "clippy.toml", "rust-toolchain.toml", ".cargo/config.toml"];
 
@@ -25,38 +25,38 @@ pub(crate) const RELATED: &[(&str, &[&str])] = &[
     ("docs/services.md", &["docs::services_and_stacks"]),
     ("docs/tutorial.md", &["docs::tutorial"]),
     ("packaging/", &["packages::"]),
-    ("crates/agent/", &["swarm::tasks::", "swarm::health::"]),
-    ("crates/api/", &["api::", "swarm::api_walk::"]),
-    ("crates/backup/", &["swarm::backups::"]),
-    ("crates/build/", &["builds::by_skep::"]),
-    ("crates/buildkit/", &["buildx::"]),
-    ("crates/cli/", &["swarm::client::"]),
-    ("crates/cli/src/commands/up", &["swarm::up::"]),
-    ("crates/compose/", &["swarm::stacks::"]),
-    ("crates/e2e/released/", &["released::"]),
-    ("crates/engine/", &["one_host::"]),
-    ("crates/engine/src/net", &["networks::"]),
-    ("crates/entry/", &["swarm::requests::"]),
-    ("crates/explain/", &["swarm::advice::"]),
-    ("crates/image/", &["registries::"]),
-    ("crates/install/", &["packages::"]),
-    ("crates/linux/", &["confinement::", "run_options::"]),
-    ("crates/logdriver/", &["swarm::logdrivers::"]),
-    ("crates/manager/", &["swarm::form::", "swarm::refusals::"]),
-    ("crates/migrate/", &["import::"]),
-    ("crates/netplan/", &["networks::"]),
-    ("crates/node/", &["swarm::form::"]),
-    ("crates/outbound/", &["swarm::alerts::", "swarm::https::"]),
-    ("crates/pki/", &["swarm::keys::"]),
-    ("crates/plan/", &["swarm::placement::", "swarm::service::rolling_update"]),
-    ("crates/playground/", &["playground::", "swarm::machine::"]),
-    ("crates/runner/", &["swarm::options::"]),
+    ("crates/host/agent/", &["swarm::tasks::", "swarm::health::"]),
+    ("crates/server/api/", &["api::", "swarm::api_walk::"]),
+    ("crates/data/backup/", &["swarm::backups::"]),
+    ("crates/images/build/", &["builds::by_skep::"]),
+    ("crates/images/buildkit/", &["buildx::"]),
+    ("crates/client/cli/", &["swarm::client::"]),
+    ("crates/client/cli/src/commands/up", &["swarm::up::"]),
+    ("crates/client/compose/", &["swarm::stacks::"]),
+    ("crates/dev/e2e/released/", &["released::"]),
+    ("crates/host/engine/", &["one_host::"]),
+    ("crates/host/engine/src/net", &["networks::"]),
+    ("crates/host/entry/", &["swarm::requests::"]),
+    ("crates/control/explain/", &["swarm::advice::"]),
+    ("crates/images/image/", &["registries::"]),
+    ("crates/client/install/", &["packages::"]),
+    ("crates/host/linux/", &["confinement::", "run_options::"]),
+    ("crates/host/logdriver/", &["swarm::logdrivers::"]),
+    ("crates/control/manager/", &["swarm::form::", "swarm::refusals::"]),
+    ("crates/client/migrate/", &["import::"]),
+    ("crates/host/netplan/", &["networks::"]),
+    ("crates/control/node/", &["swarm::form::"]),
+    ("crates/control/outbound/", &["swarm::alerts::", "swarm::https::"]),
+    ("crates/base/pki/", &["swarm::keys::"]),
+    ("crates/control/plan/", &["swarm::placement::", "swarm::service::rolling_update"]),
+    ("crates/client/playground/", &["playground::", "swarm::machine::"]),
+    ("crates/host/runner/", &["swarm::options::"]),
     ("crates/skep/", &["daemon::"]),
-    ("crates/swarm-host/", &["clients::swarm_host::guards::", "clients::swarm_host::docker::"]),
-    ("crates/types/src/migrations.rs", &["released::"]),
-    ("crates/ui/src/", &["page::access::"]),
-    ("crates/ui/web/", &["page::browser::"]),
-    ("crates/volume-data/", &["swarm::moved_volumes::", "swarm::backups::"]),
+    ("crates/server/swarm-host/", &["clients::swarm_host::guards::", "clients::swarm_host::docker::"]),
+    ("crates/base/types/src/migrations.rs", &["released::"]),
+    ("crates/server/ui/src/", &["page::access::"]),
+    ("crates/server/ui/web/", &["page::browser::"]),
+    ("crates/data/volume-data/", &["swarm::moved_volumes::", "swarm::backups::"]),
     ("xtask/src/previous.rs", &["released::mixed::"]),
 ];
 
@@ -81,7 +81,7 @@ impl Scope {
             scope.crates.extend(crates.iter().filter(|(_, dir)| is_changed(dir)).map(|(name, _)| (*name).to_owned()));
             scope.related_tests.extend(RELATED.iter().filter(|(path, _)| file.starts_with(path)).flat_map(|(_, tests)| *tests));
             scope.changed_tests.extend(module_of(file));
-            scope.has_page |= file.starts_with(WEB) || file.starts_with("crates/ui/dist/");
+            scope.has_page |= file.starts_with(WEB) || file.starts_with("crates/server/ui/dist/");
         }
         scope
     }
@@ -115,17 +115,20 @@ mod tests {
     use super::*;
 
     fn scope(file: &str) -> Scope {
-        Scope::of(&[file.to_owned()], &[("build", "crates/build".to_owned()), ("buildkit", "crates/buildkit".to_owned())])
+        Scope::of(
+            &[file.to_owned()],
+            &[("build", "crates/images/build".to_owned()), ("buildkit", "crates/images/buildkit".to_owned())],
+        )
     }
 
     #[test]
     fn changed_file_selects_its_crate_and_the_related_tests() {
-        let one = scope("crates/buildkit/src/lib.rs");
+        let one = scope("crates/images/buildkit/src/lib.rs");
         assert_eq!(Vec::from_iter(&one.crates), ["buildkit"]);
         assert_eq!(one.tests().collect::<Vec<_>>(), [&["buildx::"], RELATED[0].1].concat());
         assert_eq!(scope("Cargo.toml").crates.len(), 2);
         assert!(scope("docs/https.md").crates.is_empty());
-        assert!(scope("crates/ui/web/src/main.ts").has_page && !one.has_page);
+        assert!(scope("crates/server/ui/web/src/main.ts").has_page && !one.has_page);
     }
 
     #[test]

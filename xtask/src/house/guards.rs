@@ -20,51 +20,51 @@ const GUARDS: &[Guard] = &[
     Guard {
         call: "remove_dir_all(",
         within: &[
-            "crates/archive/",
-            "crates/build/",
-            "crates/engine/",
-            "crates/host-api/",
-            "crates/image/",
-            "crates/linux/",
-            "crates/logdriver/",
+            "crates/images/archive/",
+            "crates/images/build/",
+            "crates/host/engine/",
+            "crates/host/host-api/",
+            "crates/images/image/",
+            "crates/host/linux/",
+            "crates/host/logdriver/",
             "crates/skep/",
-            "crates/volume-data/",
+            "crates/data/volume-data/",
         ],
         // Only tests.
-        except: &["crates/logdriver/src/collectors.rs"],
+        except: &["crates/host/logdriver/src/collectors.rs"],
         instead: "`skep_archive::remove_tree`, which deletes trees of any depth",
     },
     Guard {
         call: "openat2(",
         within: &[
-            "crates/archive/",
-            "crates/engine/",
-            "crates/host-api/",
-            "crates/image/",
-            "crates/linux/",
+            "crates/images/archive/",
+            "crates/host/engine/",
+            "crates/host/host-api/",
+            "crates/images/image/",
+            "crates/host/linux/",
             "crates/skep/",
-            "crates/volume-data/",
+            "crates/data/volume-data/",
         ],
         except: &[
-            "crates/archive/src/root.rs",
+            "crates/images/archive/src/root.rs",
             // Deletes inside open directories, and must not enter mounts.
-            "crates/archive/src/remove.rs",
+            "crates/images/archive/src/remove.rs",
             // Looks into single layers, where a symlink hides what is below it.
-            "crates/archive/src/changes.rs",
+            "crates/images/archive/src/changes.rs",
         ],
         instead: "`skep_archive::open_in`, which never leaves the root of a container",
     },
     Guard {
         call: "Archive::new(",
         within: &[
-            "crates/archive/",
-            "crates/build/",
-            "crates/engine/",
-            "crates/host-api/",
-            "crates/image/",
-            "crates/linux/",
+            "crates/images/archive/",
+            "crates/images/build/",
+            "crates/host/engine/",
+            "crates/host/host-api/",
+            "crates/images/image/",
+            "crates/host/linux/",
             "crates/skep/",
-            "crates/volume-data/",
+            "crates/data/volume-data/",
         ],
         except: &[],
         instead: "`skep_archive::ArchiveReader`, which limits the names in memory",
@@ -75,7 +75,8 @@ const GUARDS: &[Guard] = &[
 ];
 
 /// Modules in which root works among files that other users or hosts can create.
-const AMONG_FOREIGN_FILES: &[&str] = &["crates/archive/src/pass/", "crates/backup/", "crates/volume-data/src/backups/"];
+const AMONG_FOREIGN_FILES: &[&str] =
+    &["crates/images/archive/src/pass/", "crates/data/backup/", "crates/data/volume-data/src/backups/"];
 
 /// Calls that follow symlinks in a path, or can be told to. `fs::` stands for all functions of `std::fs` and `tokio::fs`.
 const FOLLOWING: &[&str] = &[
@@ -102,7 +103,7 @@ const FOLLOWING: &[&str] = &[
 ];
 
 /// The only file that accepts WebSockets.
-const WEBSOCKET: &str = "crates/api/src/server/websocket.rs";
+const WEBSOCKET: &str = "crates/server/api/src/server/websocket.rs";
 const ACCEPT: &str =
     "`websocket::accept` or `messages::accept` of the crate `api`, which check the page that opens the WebSocket";
 
@@ -179,15 +180,15 @@ mod tests {
 
     const GUARDS: &[Guard] = &[Guard {
         call: "remove_dir_all(",
-        within: &["crates/engine/"],
-        except: &["crates/engine/src/trees.rs"],
+        within: &["crates/host/engine/"],
+        except: &["crates/host/engine/src/trees.rs"],
         instead: "`trees::delete`",
     }];
 
     #[test]
     fn websockets_are_accepted_in_one_place() {
         let text = "//! A.\nfn f(socket: WebSocketUpgrade) {}\nconst A: HeaderName = header::SEC_WEBSOCKET_ACCEPT;\n";
-        assert_eq!(super::check("crates/api/src/own/shell.rs", text).len(), 2);
+        assert_eq!(super::check("crates/server/api/src/own/shell.rs", text).len(), 2);
         assert_eq!(super::check(super::WEBSOCKET, text).len(), 1);
     }
 
@@ -203,15 +204,23 @@ mod tests {
             "fn f(path: &Path) { crate::root::open_root(path) }",
         ];
         for line in refused {
-            for name in ["crates/archive/src/pass/a.rs", "crates/backup/src/a.rs", "crates/volume-data/src/backups/a.rs"] {
+            for name in [
+                "crates/images/archive/src/pass/a.rs",
+                "crates/data/backup/src/a.rs",
+                "crates/data/volume-data/src/backups/a.rs",
+            ] {
                 assert_eq!(count(name, line), 1, "{name}: {line}");
             }
-            assert_eq!(count("crates/cli/src/a.rs", line) + count("crates/backup/src/tests/a.rs", line), 0, "{line}");
+            assert_eq!(
+                count("crates/client/cli/src/a.rs", line) + count("crates/data/backup/src/tests/a.rs", line),
+                0,
+                "{line}"
+            );
         }
         for line in
             ["use std::fs::File;", "Directory::open(path)?", "dir.rename(a, b)?;", "fn open(path: &Path) {", "fchmod(f, m)"]
         {
-            assert_eq!(count("crates/backup/src/a.rs", line), 0, "{line}");
+            assert_eq!(count("crates/data/backup/src/a.rs", line), 0, "{line}");
         }
     }
 
@@ -219,10 +228,10 @@ mod tests {
     fn replaced_call_is_reported_outside_of_tests_and_exceptions() {
         let text = "//! A.\nfn f() {\n    remove_dir_all(x);\n}\n#[cfg(test)]\nmod tests { fn g() { remove_dir_all(y); } }\n";
         assert_eq!(
-            check_with(GUARDS, "crates/engine/src/a.rs", text),
-            ["crates/engine/src/a.rs:3: `remove_dir_all(` is not guarded: use `trees::delete`"]
+            check_with(GUARDS, "crates/host/engine/src/a.rs", text),
+            ["crates/host/engine/src/a.rs:3: `remove_dir_all(` is not guarded: use `trees::delete`"]
         );
-        for name in ["crates/engine/src/trees.rs", "crates/engine/tests/a.rs", "crates/cli/src/a.rs"] {
+        for name in ["crates/host/engine/src/trees.rs", "crates/host/engine/tests/a.rs", "crates/client/cli/src/a.rs"] {
             assert_eq!(check_with(GUARDS, name, text), Vec::<String>::new(), "{name}");
         }
     }

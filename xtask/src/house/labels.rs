@@ -34,8 +34,8 @@ mod tests {
     #[test]
     fn only_shipped_literals_are_reported() {
         let count = |name, text| super::check(&["\"skep.host\"".to_owned()], name, text).len();
-        assert_eq!(count("crates/cli/src/a.rs", "labels[\"skep.host\"]\n#[cfg(test)]\nlabels[\"skep.host\"]"), 1);
-        assert_eq!(count("crates/cli/src/a.rs", "fail(\"skep.host is missing\")"), 0);
-        assert_eq!(count("crates/options/src/a.rs", "labels[\"skep.host\"]"), 0);
+        assert_eq!(count("crates/client/cli/src/a.rs", "labels[\"skep.host\"]\n#[cfg(test)]\nlabels[\"skep.host\"]"), 1);
+        assert_eq!(count("crates/client/cli/src/a.rs", "fail(\"skep.host is missing\")"), 0);
+        assert_eq!(count("crates/base/options/src/a.rs", "labels[\"skep.host\"]"), 0);
     }
 }

@@ -24,16 +24,16 @@ pub(super) fn check(root: &Path) -> Result<Vec<String>, String> {
     for (name, files, limit) in BUDGETS {
         let mut size = 0;
         for file in files {
-            size += compressed(&read(&root.join("crates/ui/dist").join(file))?)?;
+            size += compressed(&read(&root.join("crates/server/ui/dist").join(file))?)?;
         }
         sizes.push(format!("{name} {:.1} kB", size as f64 / 1000.0));
         if size > limit {
-            findings.push(format!("crates/ui/dist: {name} has {size} bytes with gzip, max {limit}"));
+            findings.push(format!("crates/server/ui/dist: {name} has {size} bytes with gzip, max {limit}"));
         }
     }
     println!("web page: {}", sizes.join(", "));
-    let manifest: Value = serde_json::from_slice(&read(&root.join("crates/ui/web/package.json"))?)
-        .map_err(|e| format!("read crates/ui/web/package.json: {e}"))?;
+    let manifest: Value = serde_json::from_slice(&read(&root.join("crates/server/ui/web/package.json"))?)
+        .map_err(|e| format!("read crates/server/ui/web/package.json: {e}"))?;
     let packages =
         ["dependencies", "devDependencies"].iter().filter_map(|key| manifest[key].as_object()).map(|o| o.len()).sum();
     findings.extend(too_many(packages));
@@ -41,7 +41,7 @@ pub(super) fn check(root: &Path) -> Result<Vec<String>, String> {
 }
 
 fn too_many(packages: usize) -> Option<String> {
-    (packages > MAX_PACKAGES).then(|| format!("crates/ui/web/package.json: {packages} packages, max {MAX_PACKAGES}"))
+    (packages > MAX_PACKAGES).then(|| format!("crates/server/ui/web/package.json: {packages} packages, max {MAX_PACKAGES}"))
 }
 
 fn compressed(data: &[u8]) -> Result<usize, String> {

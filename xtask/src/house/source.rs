@@ -18,13 +18,13 @@ pub(super) fn check(name: &str, text: &str) -> Vec<String> {
     if let Some(module) = name.strip_suffix("/mod.rs").filter(|_| name.contains("/src/")) {
         findings.push(format!("{name}: a module with a directory has its file beside it: rename it to {module}.rs"));
     }
-    if !name.starts_with("crates/linux/") {
+    if !name.starts_with("crates/host/linux/") {
         for (number, line) in (1..).zip(code_of(text).lines()) {
             if words(line).any(|w| w == "unsafe") {
-                findings.push(format!("{name}:{number}: `unsafe` outside crates/linux"));
+                findings.push(format!("{name}:{number}: `unsafe` outside crates/host/linux"));
             }
             if line.contains("allow(unsafe_code") || line.contains("expect(unsafe_code") {
-                findings.push(format!("{name}:{number}: allows `unsafe` outside crates/linux"));
+                findings.push(format!("{name}:{number}: allows `unsafe` outside crates/host/linux"));
             }
         }
     }
@@ -43,15 +43,18 @@ mod tests {
     #[test]
     fn unsafe_in_comments_and_strings_is_allowed() {
         let text = "//! Says `unsafe`.\n#![forbid(unsafe_code)]\n// unsafe\nconst A: &str = \"unsafe { }\";\n";
-        assert_eq!(check("crates/api/src/lib.rs", text), Vec::<String>::new());
+        assert_eq!(check("crates/server/api/src/lib.rs", text), Vec::<String>::new());
     }
 
     #[test]
     fn unsafe_is_reported_except_in_linux() {
         let text = "//! A.\nfn f() {\n    unsafe { g() }\n}\n";
-        assert_eq!(check("crates/api/src/a.rs", text), ["crates/api/src/a.rs:3: `unsafe` outside crates/linux"]);
-        assert_eq!(check("crates/linux/src/a.rs", text), Vec::<String>::new());
-        assert_eq!(check("crates/api/src/a.rs", "//! A.\n#[allow(unsafe_code)]\n").len(), 1);
+        assert_eq!(
+            check("crates/server/api/src/a.rs", text),
+            ["crates/server/api/src/a.rs:3: `unsafe` outside crates/host/linux"]
+        );
+        assert_eq!(check("crates/host/linux/src/a.rs", text), Vec::<String>::new());
+        assert_eq!(check("crates/server/api/src/a.rs", "//! A.\n#[allow(unsafe_code)]\n").len(), 1);
     }
 
     #[test]

@@ -66,7 +66,7 @@ mod tests {
     #[test]
     fn words_of_messages_are_found_outside_of_tests() {
         let code = "a.contains(\"has no deploy\");\nb.ends_with(\"add --alone\");\nc.starts_with(\"node:\");\nmod tests {\nd.find(\"a b\");";
-        assert_eq!(check("crates/cli/src/a.rs", code).len(), 2);
-        assert!(check("crates/e2e/src/a.rs", code).is_empty());
+        assert_eq!(check("crates/client/cli/src/a.rs", code).len(), 2);
+        assert!(check("crates/dev/e2e/src/a.rs", code).is_empty());
     }
 }
