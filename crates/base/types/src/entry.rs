@@ -180,12 +180,11 @@ pub struct Rules {
 impl Rules {
     /// Returns the file with the page that all requests get.
     ///
-    /// Routes with a redirect or forward auth are paused with [`NO_FILE`]. The entry of version 0.1.0 outlives the upgrade of its daemon
-    /// until it is replaced. It ignores both rules, so it must keep the route closed.
+    /// Managers of 0.3.0 send [`NO_FILE`] with each redirect and forward auth, and nodes store it. Such a route is open.
     #[must_use]
     pub fn page(&self) -> Option<FileId> {
-        let has_recent_rule = self.redirect.is_some() || self.forward.is_some();
-        self.pause.filter(|id| *id != NO_FILE || !has_recent_rule)
+        let is_diverted = self.redirect.is_some() || self.forward.is_some();
+        self.pause.filter(|id| *id != NO_FILE || !is_diverted)
     }
 }
 

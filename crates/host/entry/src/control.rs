@@ -104,24 +104,16 @@ pub(crate) struct Status {
     /// Ports on which the process cannot listen, with the reason.
     pub(crate) ports: PortErrors,
     /// Requests since the last message. The first message contains all that the process has.
-    #[serde(default)]
     pub(crate) requests: Vec<RequestRecord>,
     /// Ports whose listening sockets are attached to this message. They are sent once on each connection, and again when they change.
-    #[serde(default)]
     pub(crate) sockets: Vec<u16>,
-    /// The process knows [`Command::Listen`] and [`Command::Retire`].
-    #[serde(default)]
-    pub(crate) hands_over: bool,
     /// The process accepts no more connections.
-    #[serde(default)]
     pub(crate) is_stopping: bool,
     /// Services without tasks for which requests wait.
-    #[serde(default)]
     pub(crate) requested: Vec<ServiceId>,
     /// Numbers of responses since the process started.
-    #[serde(default)]
     pub(crate) responses: ResponseCounts,
-    /// The [`skep_types::edits::EDITS_FORMAT`] of the process. 0 for releases without [`Command::Edit`].
+    /// The [`skep_types::edits::EDITS_FORMAT`] of the process. 0 for one of 0.1.0, which holds the ports until it is replaced.
     #[serde(default)]
     pub(crate) edits_format: u32,
     /// `files` and `responses` are left out, and their last values still apply. Only a daemon that has sent edits gets such messages.

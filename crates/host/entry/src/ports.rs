@@ -15,10 +15,10 @@ use tokio::sync::watch;
 
 use crate::server::Server;
 
-/// First and longest delay before the next attempt. The delay doubles each time. The first ones are short, because an entry of
-/// another release closes its ports only moments before.
+/// First and longest delay before the next attempt. The delay doubles each time. The first ones are short, because an entry that
+/// stops closes its ports only moments before.
 const RETRY: Backoff = Backoff { first: Duration::from_millis(20), max: Duration::from_secs(30) };
-/// Delay from which on errors are reported. Until then, an entry of another release may still have the port.
+/// Delay from which on errors are reported. Until then, an entry that stops may still have the port.
 const REPORTED: Duration = Duration::from_millis(500);
 /// Max connections that wait to be accepted. The kernel reduces it to its own limit.
 const BACKLOG: u32 = 4096;

@@ -207,7 +207,6 @@ async fn report(
             rejected: current.rejected.clone(),
             ports: errors,
             sockets: if is_new { numbers.clone() } else { Vec::new() },
-            hands_over: true,
             is_stopping: server.is_closed(),
             requested: wanted.borrow_and_update().keys().copied().collect(),
             requests,

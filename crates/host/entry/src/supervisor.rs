@@ -151,7 +151,7 @@ impl EntryProcess {
         let counts = self.responses();
         let routes = input.iter().flat_map(|input| &input.view.routes);
         // Without tasks and in maintenance, the entry itself answers with errors.
-        let served = routes.filter(|route| !route.backends.is_empty() && route.rules.pause.is_none());
+        let served = routes.filter(|route| !route.backends.is_empty() && route.rules.page().is_none());
         let services = served
             .map(|route| (route.service.as_str(), (route.clone(), counts.get(&route.service).copied().unwrap_or_default())));
         failing.judge(services.collect(), std::time::Instant::now())
@@ -287,9 +287,7 @@ impl Supervisor {
             return false;
         };
         self.requests.extend_with_all(greeting.requests);
-        let is_outdated = greeting.version != self.version;
-        if greeting.is_stopping || is_outdated && !greeting.hands_over {
-            tracing::info!(version = greeting.version, "entry: replacing the process of another release");
+        if greeting.is_stopping {
             self.stop(&stream, &mut inbox).await;
             return true;
         }
@@ -300,6 +298,7 @@ impl Supervisor {
         }
         self.sockets.extend(greeting.sockets.into_iter().zip(sockets));
         let held = HeldFiles::new(greeting.files);
+        let is_outdated = greeting.version != self.version;
         let mut has_applied = false;
         let end = {
             let configure = configure(&stream, &mut self.target, &held, is_outdated, greeting.edits_format);

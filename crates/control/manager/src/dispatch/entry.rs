@@ -121,15 +121,13 @@ fn rules(store: &Store, service: &Service, host: &str, rules: &HostRules) -> Rul
     let redirect = rules.redirect.clone().filter(|redirect| redirect.host != host);
     let forward =
         rules.forward.clone().map(|request| AuthService { route: auth_route(store, service, &request).ok(), request });
-    let is_recent = redirect.is_some() || forward.is_some();
     Rules {
         strip: rules.strip,
         sticky: rules.sticky,
         timeout: rules.timeout.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX)),
         allow: rules.allow.clone(),
         auth: find(FileKind::Secret, &rules.auth),
-        // See `Rules::page`.
-        pause: find(FileKind::Config, &rules.pause).or(is_recent.then_some(NO_FILE)),
+        pause: find(FileKind::Config, &rules.pause),
         log: rules.log,
         wakes: holds_requests(service).then_some(service.id),
         path_match: rules.path_match,

@@ -59,6 +59,7 @@ fn rules(change: impl FnOnce(&mut AuthService)) -> Rules {
     };
     let mut auth = AuthService { route: Some(HostPath { host: "auth.test".to_owned(), path: "/".to_owned() }), request };
     change(&mut auth);
+    // `pause` is as managers of 0.3.0 send it.
     Rules { forward: Some(Box::new(auth)), identity, pause: Some(NO_FILE), ..Rules::default() }
 }
 
@@ -158,7 +159,7 @@ async fn request_is_refused_without_a_complete_permission() {
     let auth = Recorder::start(PERMITTED).await;
     refuses(protected(&[&auth.task], &app, rules(|auth| auth.route = None)).await, "/", 503, "was not found").await;
     refuses(protected(&[&auth.task], &app, rules(|_| {})).await, "/public/..%2fadmin", 400, "ambiguous").await;
-    // A daemon of version 0.1.0 has dropped the rule.
+    // Without forward auth, a missing page closes the route.
     refuses(protected(&[&auth.task], &app, Rules { forward: None, ..rules(|_| {}) }).await, "/", 503, "paused").await;
 
     let mut uncertified = Entry::start().await;

@@ -162,26 +162,15 @@ fn host_name_has_one_certificate() {
 }
 
 #[test]
-fn entries_of_version_0_1_keep_routes_with_recent_rules_closed() {
-    /// The fields that these entries know, as far as they decide here.
-    #[derive(serde::Serialize, serde::Deserialize)]
-    struct EarlierRules {
-        pause: Option<FileId>,
-    }
+fn redirects_and_forward_auth_do_not_pause_their_routes() {
     let mut world = World::default();
     world.apply(basics());
     let port = (hosts::PORT, "80");
     let redirect = service(1, &[(hosts::HOST, "a.test,www.a.test"), port, (hosts::REDIRECT, "a.test")]);
     world.apply(vec![redirect, service(2, &[(hosts::HOST, "b.test"), port, (hosts::AUTH, "http://s1")])]);
-    let view = world.view();
-    assert_eq!(view.files().count(), 0);
-    for (route, is_closed) in view.routes.iter().zip([false, true, true]) {
-        let earlier: EarlierRules = skep_msgpack::from_slice(&skep_msgpack::to_vec(&route.rules).unwrap()).unwrap();
-        assert_eq!((earlier.pause.is_some(), route.rules.page()), (is_closed, None), "{}", route.host);
-        // A daemon of version 0.1.0 stores the routes without the new fields.
-        let stored: Rules = skep_msgpack::from_slice(&skep_msgpack::to_vec(&earlier).unwrap()).unwrap();
-        assert_eq!(stored.page().is_some(), is_closed, "{}", route.host);
-    }
+    let rules = |route: &Route| (route.rules.forward.is_some(), route.rules.redirect.is_some(), route.rules.pause);
+    let found: Vec<_> = world.view().routes.iter().map(rules).collect();
+    assert_eq!(found, [(false, false, None), (true, false, None), (false, true, None)]);
 }
 
 #[test]
