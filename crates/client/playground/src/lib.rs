@@ -104,17 +104,10 @@ impl PlaygroundConfig {
     /// Returns the configuration of `skep playground`.
     #[must_use]
     pub fn standard(binary: PathBuf) -> Self {
-        // A playground of an earlier release is still managed where it is.
-        let earlier = Path::new("/run/skep/playground/state.json").exists();
-        let (run, data) = if earlier {
-            ("/run/skep/playground", "/var/lib/skep/playground")
-        } else {
-            ("/run/skep-playground", "/var/lib/skep-playground")
-        };
         Self {
             name: "playground".to_owned(),
-            run: run.into(),
-            data: data.into(),
+            run: "/run/skep-playground".into(),
+            data: "/var/lib/skep-playground".into(),
             lan: [10, 88, 77],
             network: network::NetworkKind::Private,
             prefix: "skep-".to_owned(),

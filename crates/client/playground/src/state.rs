@@ -26,10 +26,10 @@ pub struct PlaygroundState {
     /// True until the playground is complete.
     #[serde(default)]
     pub unfinished: bool,
-    /// Number of managers; 0 without a swarm. Earlier releases did not record it.
+    /// Number of managers; 0 without a swarm. `None` until `up` has finished.
     #[serde(default)]
     pub managers: Option<u8>,
-    /// True if `up` deployed the web service. Earlier releases did not record it.
+    /// True if `up` deployed the web service. `None` until it has finished.
     #[serde(default)]
     pub service: Option<bool>,
     /// True if the machine forwards packets only because of the playground.
@@ -43,8 +43,7 @@ pub struct PlaygroundState {
 impl PlaygroundState {
     /// Returns the file of the state. It survives a reboot of the machine, like the data of the hosts.
     fn path(config: &PlaygroundConfig) -> PathBuf {
-        let earlier = config.run.join(FILE);
-        if earlier.exists() { earlier } else { config.data.join(FILE) }
+        config.data.join(FILE)
     }
 
     /// Reads the state.

@@ -114,8 +114,7 @@ pub(super) async fn run(options: UpOptions, place: PlaygroundConfig) -> Result<(
     check_flags(&place, &options.daemon_flag)?;
     check_data(&place.data)?;
     down(&place)?;
-    // A playground of an earlier release was in other directories.
-    create(PlaygroundConfig::standard(place.binary).on(options.network.unwrap_or_default()), &options, numbers).await
+    create(place.on(options.network.unwrap_or_default()), &options, numbers).await
 }
 
 /// Type of overlay file systems in `statfs`.
