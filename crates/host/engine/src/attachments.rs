@@ -42,7 +42,7 @@ impl Engine {
         }
         match self.request_address(container, record, join).await {
             Ok(held) => self.admitted(&held, NetworkRequest { is_default, ..request }).await,
-            // The name may be an ID prefix of a local network. Swarm sockets of 0.2.0 create no default network.
+            // The name may be an ID prefix of a local network. Containers that 0.2.0 has created have no default network.
             Err(e) if e.code == Code::NotFound => match self.net.network(&request.network).await {
                 Ok(_) => Ok(request),
                 Err(_) => Err(e),

@@ -69,7 +69,7 @@ impl Candidates<'_> {
             None if newest.len() < 2 => return Ok(None),
             None => {}
         }
-        // After a downgrade, backups name no origin, so the newest one may be of the preferred files, too.
+        // Backups of 0.1.0 name no origin. If one of them is the newest, it may be of the preferred files, too.
         let is_unknown = self.backups.last().is_some_and(|newest| !newest.is_damaged && newest.is_of_earlier_release());
         if let Some(preferred) = self.preferred.filter(|origin| !is_unknown || *origin == OriginId(0)) {
             // Restored files have no backups of their own at first.

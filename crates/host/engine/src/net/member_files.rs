@@ -30,7 +30,7 @@ struct SavedMember {
     /// Earlier backends with their nodes.
     #[serde(default)]
     drained: BTreeMap<Ipv4Addr, NodeId>,
-    /// Random ID of this version. A journal can outlive its version if the daemon is killed or downgraded.
+    /// Random ID of this version. A journal can outlive its version if the daemon is killed.
     #[serde(default)]
     id: String,
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! volumes/NAME/directory.json   the path, and the directory that has the files
-//! volumes/NAME/_data            a symlink to the path, which earlier releases follow
+//! volumes/NAME/_data            a symlink to the path, for tools that expect the files of each volume there
 //! ```
 //!
 //! Nothing is stored in the directory. Another one at its path counts as other files, so no task starts with a mount point or a new clone.
