@@ -54,7 +54,7 @@ const RM: &str = "
     --lost bool Remove hosts that are gone for good, without connecting to them";
 
 const UPGRADE: &str = "
-    --dry-run bool Show the hosts, and the services that this version would treat differently
+    --dry-run bool Show the hosts, and the labels of services that this version does not accept
     --reboot bool Also restart the machines, each after its tasks have moved to other nodes";
 
 /// Interval between two queries while waiting.

@@ -7,6 +7,7 @@ mod handover;
 mod host;
 #[cfg(target_os = "linux")]
 mod install;
+mod release;
 
 use skep_cli::grammar::Command;
 

@@ -13,6 +13,7 @@ use skep_types::object::{Cluster, ManagerStatus, Node, NodeState};
 use skep_types::spec::{Availability, Role};
 
 use crate::error::rpc;
+use crate::tables::Tables;
 use crate::{Manager, ManagerConfig, ManagerError};
 
 /// An election with a single member takes about a second.
@@ -119,6 +120,16 @@ impl Restored {
 /// [`ManagerError::Open`] with instructions.
 pub fn check_log(c: &ManagerConfig) -> Result<(), ManagerError> {
     Ok(skep_raft::repair::check_log(&*c.storage).map_err(OpenError::from)?)
+}
+
+/// Reads the tables from the storage of a manager that is not running.
+///
+/// # Errors
+/// [`ManagerError::Open`] if the storage cannot be read.
+pub fn stored_tables(c: &ManagerConfig) -> Result<Arc<Store>, ManagerError> {
+    let tables = Tables::new(None, None);
+    skep_raft::repair::replay(&c.storage, &c.keys, &tables)?;
+    Ok(tables.snapshot())
 }
 
 /// Turns the storage of this manager into that of the only manager of its swarm. The manager must not be running, and

@@ -1,13 +1,19 @@
 //! Backups of a swarm: the managers' replicated state in one file. If the swarm is locked, the backup is encrypted with
 //! the unlock key.
 
-use skep_manager::Manager;
-use skep_pki::{BackupHead, UnlockKey, write_backup};
+use std::cmp::Ordering;
+
+use skep_manager::{Manager, ManagerConfig, check_log, stored_tables};
+use skep_pki::{BackupHead, UnlockKey, read_backup, write_backup};
+use skep_types::ClusterId;
 use skep_types::clock::Clock;
-use skep_types::control::ControlError;
+use skep_types::control::{Code, ControlError};
+use skep_types::migrations::compare_version;
 use skep_wire::SystemClock;
 
 use crate::error::internal;
+use crate::files::NodeFiles;
+use crate::keys::Keys;
 
 pub(crate) async fn make(manager: &Manager) -> Result<Vec<u8>, ControlError> {
     let content = manager.dump().await?;
@@ -17,14 +23,74 @@ pub(crate) async fn make(manager: &Manager) -> Result<Vec<u8>, ControlError> {
         "" => None,
         key => Some(UnlockKey::parse(key).map_err(|e| internal("read the swarm's unlock key", e))?),
     };
-    let head = BackupHead {
+    Ok(encode(head(cluster.id, env!("CARGO_PKG_VERSION")), &content, kek.as_ref()))
+}
+
+fn head(cluster: ClusterId, version: &str) -> BackupHead {
+    BackupHead {
         time: SystemClock.now().rfc3339(),
-        cluster: cluster.id.to_string(),
-        version: env!("CARGO_PKG_VERSION").to_owned(),
+        cluster: cluster.to_string(),
+        version: version.to_owned(),
         sealed: false,
         length: 0,
         sha256: String::new(),
+    }
+}
+
+fn encode(head: BackupHead, content: &[u8], kek: Option<&UnlockKey>) -> Vec<u8> {
+    write_backup(head, content, kek, (&SystemClock as &dyn Clock).random())
+}
+
+/// Saves the state that an earlier release has left, before this version changes it. That release must be able to restore the file: it is
+/// the only way back. So the manager must not start after an error.
+pub(crate) async fn save_before_upgrade(files: &NodeFiles, config: &ManagerConfig, keys: &Keys) -> Result<(), ControlError> {
+    // A host that is entering a swarm, or is being promoted, has no earlier state.
+    if files.has_current_log() || !files.is_member() || check_log(config).is_err() {
+        return Ok(());
+    }
+    let (files, config, kek) = (files.clone(), config.clone(), keys.unlock_key().cloned());
+    let saved = tokio::task::spawn_blocking(move || save_stored(&files, &config, kek.as_ref()));
+    saved.await.map_err(|e| internal("back up the swarm before the upgrade", e))?
+}
+
+fn save_stored(files: &NodeFiles, config: &ManagerConfig, kek: Option<&UnlockKey>) -> Result<(), ControlError> {
+    let store = stored_tables(config).map_err(|e| ControlError::new(Code::Internal, e.to_string()))?;
+    let (Some(cluster), Some(node)) = (store.cluster(), store.node(config.node)) else { return Ok(()) };
+    let former = node.description.engine_version.as_str();
+    // Upgraded tables must not replace the backup, even if the mark of the log is lost.
+    if compare_version(former) != Some(Ordering::Less) {
+        return Ok(());
+    }
+    let path = files.upgrade_backup();
+    let save = || {
+        let content = store.dump().to_vec().map_err(std::io::Error::other)?;
+        files.save_upgrade_backup(&encode(head(cluster.id, former), &content, kek))?;
+        // The tables name the former version until the node has reported, but the leader changes them before that.
+        files.mark_log_as_current()
     };
-    let nonce = (&SystemClock as &dyn Clock).random();
-    Ok(write_backup(head, &content, kek.as_ref(), nonce))
+    save().map_err(|e| {
+        let advice = "The state of the swarm is unchanged. Make room on the disk or repair it, and restart the daemon";
+        internal("back up the swarm before the upgrade", format!("write {}: {e}. {advice}", path.display()))
+    })?;
+    tracing::info!(from = former, file = %path.display(), "swarm: saved the state from before the upgrade");
+    Ok(())
+}
+
+/// Must be called before `new` keys replace the stored ones, so that the backup of the upgrade is never easier to read than the log.
+pub(crate) fn follow_keys(files: &NodeFiles, old: &Keys, new: &Keys) -> Result<(), ControlError> {
+    let path = files.upgrade_backup();
+    let failed = |e| internal(&format!("protect {}", path.display()), e);
+    if new.is_of_worker() {
+        return files.remove_upgrade_backup().map_err(failed);
+    }
+    if old.unlock_key() == new.unlock_key() {
+        return Ok(());
+    }
+    let bytes = match std::fs::read(&path) {
+        Err(e) if e.kind() == std::io::ErrorKind::NotFound => return Ok(()),
+        result => result.map_err(failed)?,
+    };
+    // After an interrupted attempt, the file already has the new key.
+    let Ok((head, content)) = read_backup(&bytes, old.unlock_key()) else { return Ok(()) };
+    files.save_upgrade_backup(&encode(head, &content, new.unlock_key())).map_err(failed)
 }

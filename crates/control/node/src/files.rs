@@ -1,4 +1,5 @@
-//! The swarm state on this host's disk: `state.json`, `certificates/`, `raft/` and `worker/`. Only `host.key` stays when it leaves.
+//! The swarm state on this host's disk: `state.json`, `certificates/`, `raft/` and `worker/`. When it leaves, only `host.key`
+//! and the backup of the last upgrade stay.
 //!
 //! `state.json` completes the attempt to join a swarm, and `worker/` exists only together with it. A directory with neither is incomplete
 //! and is deleted. Only root can read the files with keys.
@@ -12,6 +13,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use skep_types::control::AdvertiseFrom;
+use skep_types::migrations::UPGRADE_BACKUP;
 use skep_types::pace::Pace;
 use skep_types::spec::{Availability, Role};
 use skep_types::{ClusterId, NodeId};
@@ -20,6 +22,8 @@ const ROOT: &str = "swarm-root-ca.crt";
 const KEYS: &str = "swarm-node.key";
 const CHAIN: &str = "swarm-node.crt";
 const HOST_KEY: &str = "host.key";
+/// The version that last ran the manager. It is in `raft/`, so that each release deletes it together with the log.
+const LOG_VERSION: &str = "version";
 /// Max attempts to remove a directory. Only a late write makes one fail, and each task of the host has about one of those.
 const REMOVALS: usize = 1000;
 
@@ -210,6 +214,29 @@ impl NodeFiles {
 
     pub(crate) fn remove_host_key(&self) -> std::io::Result<()> {
         remove(&self.0.join(HOST_KEY))
+    }
+
+    /// True if the manager has already run with this version. Releases before 0.4.0 record none.
+    pub(crate) fn has_current_log(&self) -> bool {
+        read(&self.raft().join(LOG_VERSION)).is_ok_and(|version| version == env!("CARGO_PKG_VERSION").as_bytes())
+    }
+
+    pub(crate) fn mark_log_as_current(&self) -> std::io::Result<()> {
+        write(&self.raft().join(LOG_VERSION), env!("CARGO_PKG_VERSION").as_bytes(), 0o600)
+    }
+
+    pub(crate) fn upgrade_backup(&self) -> PathBuf {
+        self.0.join(UPGRADE_BACKUP)
+    }
+
+    pub(crate) fn save_upgrade_backup(&self, bytes: &[u8]) -> std::io::Result<()> {
+        let path = self.upgrade_backup();
+        // An incomplete copy has keys, and takes the space that a full disk lacks.
+        write(&path, bytes, 0o600).inspect_err(|_| drop(remove(&path.with_extension("tmp"))))
+    }
+
+    pub(crate) fn remove_upgrade_backup(&self) -> std::io::Result<()> {
+        remove(&self.upgrade_backup())
     }
 
     /// Removes all files of the swarm. The host is a member until the state file is gone. Missing files are ignored.

@@ -169,6 +169,11 @@ impl Keys {
         &self.root
     }
 
+    /// True if there is no key for a raft log.
+    pub(crate) fn is_of_worker(&self) -> bool {
+        self.file.data_keys.is_empty()
+    }
+
     /// Returns the key that encrypts the key file.
     pub(crate) fn unlock_key(&self) -> Option<&UnlockKey> {
         self.kek.as_ref()

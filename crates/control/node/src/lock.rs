@@ -98,6 +98,7 @@ async fn reseal(
 ) -> Result<(), ControlError> {
     let Some(r) = slot.as_mut() else { return Ok(()) };
     if let Some(keys) = r.keys.resealed(&c.unlock_key, c.meta.version)? {
+        crate::backup::follow_keys(&shared.files, &r.keys, &keys)?;
         keys.save(&shared.files)?;
         r.keys = keys;
         tracing::info!(locked = !c.unlock_key.is_empty(), "swarm: the keys of this manager were encrypted again");

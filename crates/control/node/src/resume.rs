@@ -17,7 +17,7 @@ use crate::join::certificate;
 use crate::keys::{KeyError, Keys};
 use crate::node::NodeContext;
 use crate::running::{ManagerPart, PeerServer, RunningNode, start_agent};
-use crate::{role, watch};
+use crate::{backup, role, watch};
 
 /// Interval for checking an expired certificate again, because the clock may have been wrong at startup.
 const CHECK_EXPIRED: Duration = Duration::from_secs(5);
@@ -230,6 +230,7 @@ pub(crate) async fn renew_alone(shared: &Arc<NodeContext>, kek: Option<&UnlockKe
         None => {
             let tls = Tls::new(&keys.credentials()).map_err(|e| internal("read certificates", e))?;
             let config = ManagerConfig { events: None, ..ManagerPart::config(shared, &disk, &keys, &tls)? };
+            backup::save_before_upgrade(&shared.files, &config, &keys).await?;
             let opened = async {
                 check_log(&config)?;
                 Manager::start(config).await
@@ -240,7 +241,9 @@ pub(crate) async fn renew_alone(shared: &Arc<NodeContext>, kek: Option<&UnlockKe
             cert?
         }
     };
-    let keys = keys.renewed(&cert, keys.key().to_owned())?;
+    let old = keys;
+    let keys = old.renewed(&cert, old.key().to_owned())?;
+    backup::follow_keys(&shared.files, &old, &keys)?;
     keys.save(&shared.files)?;
     if let Some(r) = slot.as_mut() {
         return use_keys(shared, r, keys);
@@ -298,7 +301,9 @@ pub(crate) async fn renew_expired(shared: &Arc<NodeContext>, token: &str, remote
             format!("the managers do not know this node and created a new one: {}", cert.node),
         ));
     }
-    let keys = keys.with_root(root).renewed(&cert, keys.key().to_owned())?;
+    let old = keys;
+    let keys = old.with_root(root).renewed(&cert, old.key().to_owned())?;
+    backup::follow_keys(&shared.files, &old, &keys)?;
     keys.save(&shared.files)?;
     if let Some(r) = slot.as_mut() {
         return use_keys(shared, r, keys);

@@ -187,6 +187,7 @@ async fn renew(shared: &Arc<NodeContext>, r: &mut RunningNode, only: Option<&str
         match answer {
             Ok(Ok(cert)) => {
                 let keys = r.keys.renewed(&cert, key)?;
+                crate::backup::follow_keys(&shared.files, &r.keys, &keys)?;
                 use_keys(shared, r, keys)?;
                 return Ok(cert);
             }

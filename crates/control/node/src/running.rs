@@ -88,6 +88,7 @@ impl ManagerPart {
             let _context = runtime.enter();
             ManagerConfig { turns: runtime.turns(), ..Self::config(shared, disk, keys, tls)? }
         };
+        crate::backup::save_before_upgrade(&shared.files, &config, keys).await?;
         let (listen_at, advertised, tls, local) =
             (disk.listen.clone(), disk.advertise.clone(), tls.clone(), Arc::clone(&shared.local));
         let started = runtime.run(async move {
@@ -99,6 +100,10 @@ impl ManagerPart {
             Ok((manager, server, local))
         });
         let (manager, server, local) = started.await?;
+        if !shared.files.has_current_log() {
+            // Without the mark, the next start only reads the log twice.
+            let _ = shared.files.mark_log_as_current();
+        }
         Ok(Self { manager, server, local, _runtime: runtime })
     }
 

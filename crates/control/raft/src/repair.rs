@@ -13,7 +13,7 @@ use crate::facade::info;
 use crate::log::{DIR as LOG, LogChange, LogSegments, ReplayedLog};
 use crate::snapshot_file::{SnapshotFile, SnapshotWriter};
 use crate::snapshots::CURRENT;
-use crate::{KeyRing, LogError, MemberAddress, OpenError, Storage};
+use crate::{KeyRing, LogError, MemberAddress, OpenError, StateMachine, Storage};
 
 /// Segment size. A repair writes only one frame, and the segment is closed when the member opens the log.
 const SEGMENT_BYTES: u64 = 8 * 1024 * 1024;
@@ -51,6 +51,30 @@ pub fn check_log(storage: &dyn Storage) -> Result<(), LogError> {
         Err(e) if e.kind() != io::ErrorKind::NotFound => Err(fail(storage, "list directory")(e)),
         _ => Err(LogError::Gone { path: storage.locate(LOG) }),
     }
+}
+
+/// Applies the snapshot and the log of a stopped member to `machine`. Like [`force_single`], it includes entries that the member does not
+/// know to be committed: the leader may have acknowledged them.
+///
+/// # Errors
+/// Returns [`OpenError`] if the files cannot be read, or belong to a running member.
+pub fn replay(storage: &Arc<dyn Storage>, keys: &KeyRing, machine: &dyn StateMachine) -> Result<(), OpenError> {
+    let (_lock, _disk, content) = open(storage, keys)?;
+    let snapshot = SnapshotFile::open(storage, CURRENT, keys)?;
+    let applied = snapshot.as_ref().and_then(|snapshot| snapshot.meta.last_log_id).map(|id| id.index);
+    if content.purged.map(|id| id.index) > applied {
+        return Err(LogError::Gone { path: storage.locate(CURRENT) }.into());
+    }
+    if let Some(snapshot) = snapshot {
+        let unreadable = |cause| OpenError::Start(format!("restore {}: {cause}", storage.locate(CURRENT).display()));
+        machine.restore(&mut snapshot.reader()).map_err(unreadable)?;
+    }
+    for (index, entry) in content.entries.range(applied.map_or(0, |index| index + 1)..) {
+        if let EntryPayload::Normal(bytes) = &entry.payload {
+            machine.apply(*index, &bytes.0);
+        }
+    }
+    Ok(())
 }
 
 /// Turns a member of a group that has lost its quorum into a new group with a single member. All data in its log and

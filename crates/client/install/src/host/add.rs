@@ -145,7 +145,7 @@ fn array(value: Value) -> Vec<Value> {
 }
 
 pub(super) async fn add(app: &App, matches: &Matches) -> Result<u8, Failure> {
-    let file = matches.text("file").map(std::fs::read_to_string).transpose();
+    let file = matches.text("file").map(|path| std::fs::File::open(path).and_then(options::read_text)).transpose();
     let file = file.map_err(|e| Failure::new(format!("read {}: {e}", matches.text_or_empty("file"))))?;
     let targets = targets(matches.args(), &file.unwrap_or_default(), matches.list("label"))?;
     let format = matches.text("format");

@@ -1,14 +1,12 @@
-//! `host upgrade --dry-run`: shows the hosts that an upgrade would change, and the services that this version would treat differently.
+//! `host upgrade --dry-run`: shows the hosts that an upgrade would change, and the labels that this version does not accept.
 //! The daemons still run the previous release, so only its calls are used.
 
 use futures_util::stream::{self, StreamExt};
 use serde_json::Value;
 use skep_cli::app::{App, Failure};
-use skep_cli::client::query;
 use skep_cli::grammar::Matches;
 use skep_cli::output::print;
-use skep_explain::upgrade::{SwarmObjects, report};
-use skep_own_api::entry::EntryView;
+use skep_explain::upgrade::report;
 use skep_units::text::printable;
 
 use super::member::{self, Members};
@@ -28,13 +26,14 @@ pub(super) async fn dry_run(app: &App, matches: &Matches) -> Result<u8, Failure>
     let members = Members::load(app).await?;
     matches.args().iter().try_for_each(|name| member::find(&members.nodes, name).map(drop))?;
     let chosen = select(&members.nodes, matches.args(), program.as_ref().map(|program| program.machine));
-    // The hosts and the changes matter also if the upgrade cannot begin yet.
+    // The hosts and the labels matter also if the upgrade cannot begin yet.
     if let Some(listed) = chosen.as_ref().ok().or(matches.args().is_empty().then_some(&members.nodes)) {
         let lines = stream::iter(order(listed)).map(|node| host(&members, program.as_ref(), node));
         let lines: String = lines.buffered(PARALLEL).collect().await;
         print(&format!("Hosts, in the order of the upgrade:\n{lines}\n"))?;
     }
-    let reported = changes(&members).await.and_then(|changes| print(&changes));
+    let services = members.client.get_as::<Vec<Value>>("/services").await.map_err(Failure::from);
+    let reported = services.and_then(|services| print(&report(&services)));
     chosen.and(reported).map(|()| 0)
 }
 
@@ -63,35 +62,19 @@ fn next_step(installed: Result<Installed, String>, version: &str, quorum_risk: O
     }
 }
 
-/// Reads the swarm, and returns the changes that concern it.
-async fn changes(members: &Members<'_>) -> Result<String, Failure> {
-    let client = members.client;
-    let tasks = query("/tasks", &[("filters", r#"{"desired-state":["running"]}"#)]);
-    let (swarm, services, tasks, networks, entry) = tokio::try_join!(
-        client.call("GET", "/swarm", None),
-        client.get_as::<Vec<Value>>("/services"),
-        client.get_as::<Vec<Value>>(&tasks),
-        client.get_as::<Vec<Value>>("/networks"),
-        members.app.unversioned().get_as::<EntryView>("/skep/v1/entry"),
-    )?;
-    let nodes = &members.nodes;
-    let hosts = &entry.hosts;
-    Ok(report(&SwarmObjects { swarm: &swarm, nodes, services: &services, tasks: &tasks, networks: &networks, hosts }))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn only_a_reachable_host_without_a_package_would_be_upgraded() {
-        assert_eq!(next_step(Ok(Installed::Other), "0.2.0", None), "would be upgraded");
-        assert!(next_step(Ok(Installed::Package), "0.2.0", None).contains("package manager"));
+        assert_eq!(next_step(Ok(Installed::Other), "0.3.0", None), "would be upgraded");
+        assert!(next_step(Ok(Installed::Package), "0.3.0", None).contains("package manager"));
         assert_eq!(
-            next_step(Err("ssh: refused".to_owned()), "0.2.0", None),
+            next_step(Err("ssh: refused".to_owned()), "0.3.0", None),
             "cannot be upgraded from here: ssh: refused. Correct this, or upgrade it on the host"
         );
-        assert_eq!(next_step(Ok(Installed::Other), "0.2.0", Some("no quorum".to_owned())), "must wait: no quorum");
+        assert_eq!(next_step(Ok(Installed::Other), "0.3.0", Some("no quorum".to_owned())), "must wait: no quorum");
     }
 
     #[test]

@@ -10,6 +10,7 @@ use skep_cli::commands::node::volumes::{Policy, may_drain};
 use skep_cli::grammar::Matches;
 use skep_cli::output::{print, warn};
 use skep_types::migrations::{is_outdated_version, outdated_notice};
+use skep_units::text::printable;
 
 use super::dry_run::dry_run;
 use super::member::{self, Members};
@@ -17,6 +18,7 @@ use super::program::ServerBinary;
 use super::reboot::reboot;
 use super::session::SshSession;
 use super::{finish_steps, text, wait_until};
+use crate::release::{FormerDaemon, refuse_downgrade};
 
 /// Time limit for a host to become healthy after its daemon has restarted. A manager with a large swarm reads its state first.
 const GATE_LIMIT: Duration = Duration::from_secs(60);
@@ -38,10 +40,13 @@ const INSTALLED_BUILD: &str =
     "skep -H unix:///run/skep/docker.sock version --format '{{.Client.GitCommit}} {{.Client.BuildTime}}'";
 /// Removes the previous binary.
 const DISCARD: &str = "rm -f /usr/local/bin/skep.before";
-/// Installs the previous binary again and prints `restored`. Prints nothing if the new one was not installed.
+/// Installs the previous binary again and prints `restored`. Prints nothing if the new one was not installed. Without the version of its
+/// log, a manager makes a new backup at the next attempt.
 const RESTORE: &str = "cd /usr/local/bin
 [ -e skep.before ] || exit 0
-./skep.before install < /dev/null > /dev/null && rm skep.before && echo restored
+./skep.before install < /dev/null > /dev/null && rm skep.before || exit 1
+root=$(./skep -H unix:///run/skep/docker.sock info --format '{{.DockerRootDir}}') && rm -f \"$root/swarm/raft/version\"
+echo restored
 ";
 
 /// Returns the nodes to upgrade in order: workers, then managers, the leader last, so that the leader changes only once.
@@ -104,6 +109,9 @@ pub(super) fn select(nodes: &[Value], names: &[String], machine: Option<&str>) -
     if let Some(node) = chosen.iter().find(|n| n["Status"]["State"] != "ready") {
         let (name, state) = (member::name(node), text(&node["Status"]["State"]));
         return Err(Failure::new(format!("{name} is {state}: start it, or name the hosts to upgrade")));
+    }
+    for node in &chosen {
+        refuse_downgrade(member::name(node), text(&node["Description"]["Engine"]["EngineVersion"]))?;
     }
     if let Some(machine) = machine {
         let others: Vec<Value> = chosen.extract_if(.., |node| !has_architecture(node, machine)).collect();
@@ -177,29 +185,33 @@ pub(super) async fn upgrade(app: &App, matches: &Matches) -> Result<u8, Failure>
             let mut result = host(&members, &program, node).await;
             if with_reboot && result.is_ok() {
                 let restarted = async { reboot(&members, node, members.connect(node).await?).await };
-                result = restarted.await.map(|()| "upgraded and restarted");
+                result = restarted.await.and(result).map(|(_, backup)| ("upgraded and restarted", backup));
             }
-            let result = result.map_err(|e| Failure::new(format!("The upgrade stopped at {name}: {e}")))?;
+            let (result, backup) = result.map_err(|e| Failure::new(format!("The upgrade stopped at {name}: {e}")))?;
             print(&format!("{name}: {result} ({:.1} s)\n", begin.elapsed().as_secs_f64()))?;
+            if let Some(backup) = backup {
+                print(&format!("  {}\n", printable(&backup)))?;
+            }
         }
         Ok(0)
     };
     finish_steps(&stop, all).await?
 }
 
-/// Upgrades one host and returns the result.
-async fn host(members: &Members<'_>, program: &ServerBinary, node: &Value) -> Result<&'static str, String> {
+/// Upgrades one host. Returns the result, and a sentence about the backup that a manager has made.
+async fn host(members: &Members<'_>, program: &ServerBinary, node: &Value) -> Result<(&'static str, Option<String>), String> {
     let nodes = members.client.call("GET", "/nodes", None).await.map_err(|e| e.to_string())?;
     if let Some(risk) = quorum_risk(nodes.as_array().map(Vec::as_slice).unwrap_or_default(), node) {
         return Err(risk);
     }
     let session = members.connect(node).await?;
     match Installed::read(&session, Some(program)).await? {
-        Installed::Same => return Ok("is up to date"),
+        Installed::Same => return Ok(("is up to date", None)),
         Installed::Package => return Err("Skep is from a package there: upgrade the package instead".to_owned()),
         Installed::Other => {}
     }
     let before = containers(&session, "/containers/json").await?;
+    let former = FormerDaemon::read(session.client()).await?;
     // An interrupted upgrade may have left an older binary.
     session.run(DISCARD).await?;
     let result = match program.install(&session, &[SAME_RELEASE, KEEP].concat()).await {
@@ -208,7 +220,7 @@ async fn host(members: &Members<'_>, program: &ServerBinary, node: &Value) -> Re
     };
     let Err(cause) = result else {
         session.run(DISCARD).await?;
-        return Ok("upgraded");
+        return Ok(("upgraded", former.backup(session.client()).await?));
     };
     // The connection may be the cause.
     drop(session);
@@ -299,7 +311,8 @@ mod tests {
             node["Description"]["Engine"] = json!({"EngineVersion": version});
             node
         };
-        let mut nodes = [with(manager("a", "reachable", true), "0.2.0"), with(worker("b"), "0.1.0")];
+        let mut nodes =
+            [with(manager("a", "reachable", true), skep_types::migrations::PREVIOUS.version), with(worker("b"), "0.1.0")];
         assert_eq!(outdated(&nodes, &nodes), None);
         assert_eq!(outdated(&nodes, &nodes[..1]), Some(&nodes[1]));
         nodes[1]["Status"] = json!({"State": "down"});

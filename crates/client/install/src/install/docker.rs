@@ -69,7 +69,7 @@ pub(super) fn check() -> Result<(), Failure> {
 /// Returns the options with which the daemon also listens on Docker's socket. A configuration with `hosts` has precedence,
 /// because the daemon does not accept both.
 pub(super) fn hosts() -> Vec<(&'static str, String)> {
-    let text = fs::read_to_string(CONFIGURATION).unwrap_or_default();
+    let text = fs::File::open(CONFIGURATION).and_then(skep_cli::options::read_text).unwrap_or_default();
     let configuration: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
     if !configuration["hosts"].is_null() {
         return Vec::new();

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use skep_cli::app::Failure;
 use skep_cli::client::Client;
 use skep_cli::grammar::Matches;
+use skep_cli::options::read_text;
 use skep_cli::output::human::cause;
 use skep_units::hostport::with_port;
 
@@ -34,12 +35,11 @@ impl Join {
             (Some(manager), Some(file)) => (manager, file),
             _ => return Err(Failure::new("--join and --token-file must be used together")),
         };
-        let mut token = String::new();
         let read = match file {
-            "-" => std::io::stdin().take(MAX_TOKEN).read_to_string(&mut token),
-            _ => std::fs::File::open(file).and_then(|file| file.take(MAX_TOKEN).read_to_string(&mut token)),
+            "-" => read_text(std::io::stdin().take(MAX_TOKEN)),
+            _ => std::fs::File::open(file).and_then(|file| read_text(file.take(MAX_TOKEN))),
         };
-        read.map_err(|e| Failure::new(format!("read the join token from {file}: {}", cause(&e))))?;
+        let token = read.map_err(|e| Failure::new(format!("read the join token from {file}: {}", cause(&e))))?;
         let token = token.trim().to_owned();
         if !token.starts_with("SWMTKN-") {
             let help = "run 'skep swarm join-token -q worker' on a manager to get one";

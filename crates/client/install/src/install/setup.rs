@@ -11,9 +11,12 @@ use skep_cli::output::{human::cause, print, warn};
 use super::join::Join;
 use super::unit::UnitOutcome;
 use super::{Changes, PACKAGED, PROGRAM, SOCKET, daemon, docker, files, is_packaged, require_root, systemd, unit, wait};
+use crate::release::FormerDaemon;
 
 /// Time limit for a daemon that systemd has started.
 const START_LIMIT: Duration = Duration::from_secs(120);
+/// The former binary, which `host upgrade` installs again on a host whose upgrade has failed.
+const KEPT: &str = "/usr/local/bin/skep.before";
 /// Group whose members may use the daemon unless another one is specified.
 const GROUP: &str = "docker";
 
@@ -25,6 +28,11 @@ pub(super) async fn install(_: &App, matches: &Matches) -> Result<u8, Failure> {
     }
     let client = daemon();
     let was_running = client.ping().await.is_ok();
+    // An installation must be able to replace a daemon that does not work.
+    let former = FormerDaemon::read(&client).await.ok();
+    if !std::env::current_exe().is_ok_and(|own| own == Path::new(KEPT)) {
+        former.iter().try_for_each(FormerDaemon::check)?;
+    }
     let mut changes = Changes::default();
     let program = install_program(&mut changes)?;
     let group = matches.text("group").unwrap_or(GROUP);
@@ -47,6 +55,12 @@ pub(super) async fn install(_: &App, matches: &Matches) -> Result<u8, Failure> {
     }
     if has_systemd {
         start(was_running, is_outdated, &mut changes).await?;
+        if is_outdated
+            && let Some(former) = former
+            && let Some(backup) = former.backup(&client).await?
+        {
+            changes.add(&backup)?;
+        }
     } else if is_outdated {
         print("This host has no systemd. Restart the daemon to apply the changes; containers keep running.\n")?;
     }
