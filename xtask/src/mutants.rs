@@ -1,4 +1,4 @@
-//! `cargo xtask mutants`: measures what the simulator and the tests detect. Inserts the bugs of `crates/*/mutants.json` into
+//! `cargo xtask mutants`: measures what the simulator and the tests detect. Inserts the bugs of each `mutants.json` into
 //! a copy of the tree, enables them one at a time, and expects a violated invariant or a failing test for each. Never
 //! changes the tree itself.
 //!
@@ -24,7 +24,7 @@ use crate::workspace::{Workspace, call, exit_code};
 
 /// Usage text of `cargo xtask mutants`.
 pub(crate) const USAGE: &str = "  mutants [--tests | --simulator | -p CRATE] [WORDS…]
-                         enable the bugs of crates/*/mutants.json one at a time, and report whether the simulator or a test detects
+                         enable the bugs of each mutants.json one at a time, and report whether the simulator or a test detects
                          each. The option selects them by what must detect them, WORDS by their names, with | between alternatives
 ";
 
@@ -34,20 +34,12 @@ const PAGE: &str = "page";
 const SWITCH: &str = "SKEP_BUG";
 
 /// Reads the lists of all crates. Each crate keeps the bugs that its own tests detect; `sim` has those of the simulator.
-fn read(root: &Path) -> Result<Vec<Value>, String> {
-    let fail = |path: &Path, e: &dyn std::fmt::Display| format!("read {}: {e}", path.display());
-    let crates = root.join("crates");
-    let mut lists: Vec<PathBuf> = std::fs::read_dir(&crates)
-        .map_err(|e| fail(&crates, &e))?
-        .flatten()
-        .map(|entry| entry.path().join("mutants.json"))
-        .filter(|path| path.exists())
-        .collect();
-    lists.sort();
+fn read(workspace: &Workspace) -> Result<Vec<Value>, String> {
+    let lists = workspace.crates().into_iter().map(|(_, dir)| workspace.root.join(dir).join("mutants.json"));
     let mut all = Vec::new();
-    for path in lists {
-        let text = std::fs::read_to_string(&path).map_err(|e| fail(&path, &e))?;
-        all.extend(serde_json::from_str::<Vec<Value>>(&text).map_err(|e| fail(&path, &e))?);
+    for path in lists.filter(|path| path.exists()) {
+        let list = serde_json::from_str::<Vec<Value>>(&crate::workspace::read(&path)?);
+        all.extend(list.map_err(|e| format!("read {}: {e}", path.display()))?);
     }
     Ok(all)
 }
@@ -69,11 +61,11 @@ fn stale(name: &str, path: &Path) -> String {
 ///
 /// # Errors
 /// If the list cannot be read.
-pub(crate) fn check(root: &Path) -> Result<Vec<String>, String> {
+pub(crate) fn check(workspace: &Workspace) -> Result<Vec<String>, String> {
     let mut findings = Vec::new();
-    for m in read(root)? {
+    for m in read(workspace)? {
         for place in places(&m) {
-            let path = root.join(field(place, "file")?);
+            let path = workspace.root.join(field(place, "file")?);
             let text = std::fs::read_to_string(&path).unwrap_or_default();
             if text.matches(&field(place, "find")?).count() != 1 {
                 findings.push(stale(&field(&m, "name")?, &path));
@@ -105,7 +97,7 @@ fn is_selected(mutant: &Value, words: &[&str]) -> bool {
 /// If the copy cannot be made, or a bug no longer matches the code.
 pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     let workspace = Workspace::read()?;
-    let all = read(&workspace.root)?;
+    let all = read(&workspace)?;
     let selected: Vec<&Value> = all.iter().filter(|mutant| is_selected(mutant, words)).collect();
     if selected.is_empty() {
         return Err(format!("no mutant matches {:?}\n\n{USAGE}", words.join(" ")));
