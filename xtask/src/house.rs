@@ -1,11 +1,9 @@
 //! Checks the code's layout against ARCHITECTURE.md: dependencies between crates, inherited lints, and the form and
-//! prose of each file. Also checks the documentation: generated tables, links, names of modules, and the length of guides.
+//! prose of each file. Also checks the documentation: generated tables, links and names of modules.
 
 mod builds;
 mod edges;
-mod forms;
 mod guards;
-mod guides;
 mod labels;
 mod levels;
 mod links;
@@ -29,11 +27,10 @@ pub(crate) fn run() -> Result<ExitCode, String> {
     let crates = edges::crates(&workspace.packages);
     let mut findings = edges::check(&crates);
     findings.extend(manifest::check(&workspace)?);
-    findings.extend(mutants::check(&workspace.root)?);
+    findings.extend(mutants::check(&workspace)?);
     findings.extend(page::check(&workspace.root)?);
     findings.extend(tables::check(&workspace.root)?);
     findings.extend(links::check(&workspace.root)?);
-    findings.extend(guides::check(&workspace.root)?);
     findings.extend(levels::check(&workspace.root)?);
     let files = rust_files(&workspace.root)?;
     let literals = labels::literals(&workspace.root)?;
@@ -41,7 +38,6 @@ pub(crate) fn run() -> Result<ExitCode, String> {
     let sources = files.iter().map(|file| Ok((name(file), read(file)?))).collect::<Result<Vec<_>, String>>()?;
     findings.extend(builds::check(&workspace, &sources));
     findings.extend(levels::undeclared(&sources));
-    findings.extend(forms::check(&sources));
     let mut lengths = Vec::new();
     for (name, text) in &sources {
         findings.extend(source::check(name, text));

@@ -83,12 +83,26 @@ impl Workspace {
         command
     }
 
+    /// Lists the files that differ from a commit, including new and removed ones.
+    pub(crate) fn changed_files(&self, since: &str) -> Result<Vec<String>, String> {
+        let changed = call(&mut self.git(&["diff", "--name-only", "--no-renames", "-z", "--end-of-options", since, "--"]))?;
+        let new = call(&mut self.git(&["ls-files", "--others", "--exclude-standard", "-z"]))?;
+        Ok((changed + &new).split_terminator('\0').map(str::to_owned).collect())
+    }
+
     /// Returns a command that runs a program in its own namespaces, like a test.
     pub(crate) fn isolated(&self, program: &Path) -> Command {
         let mut command = Command::new(self.root.join(".config/isolate"));
         command.arg(program);
         command
     }
+}
+
+/// Returns the directory of a crate, whichever subsystem it belongs to. `name` has no prefix `skep-`.
+pub(crate) fn crate_dir(root: &Path, name: &str) -> Option<PathBuf> {
+    let crates = root.join("crates");
+    let subsystems = std::fs::read_dir(&crates).ok()?.flatten().map(|entry| entry.path());
+    subsystems.chain([crates]).map(|dir| dir.join(name)).find(|dir| dir.join("src").is_dir())
 }
 
 /// Returns the absolute path of the program in an environment variable, if that is set.

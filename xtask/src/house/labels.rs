@@ -8,7 +8,7 @@ use crate::workspace::read;
 /// The generated page of all labels.
 const PAGE: &str = "docs/reference/labels.md";
 /// Crates that write the names: their owner, `types` below it, and those that only test.
-const MAY_SPELL: [&str; 7] = ["options", "types", "testkit", "e2e", "sim", "bench", "fuzz"];
+const MAY_SPELL: [&str; 3] = ["crates/base/options/", "crates/base/types/", "crates/dev/"];
 
 /// Returns the names in the generated page of all labels, in quotes.
 pub(super) fn literals(root: &Path) -> Result<Vec<String>, String> {
@@ -20,8 +20,7 @@ pub(super) fn literals(root: &Path) -> Result<Vec<String>, String> {
 
 /// Returns findings about one file. `name` is its path relative to the workspace.
 pub(super) fn check(literals: &[String], name: &str, text: &str) -> Vec<String> {
-    let owner = name.strip_prefix("crates/").and_then(|rest| rest.split('/').next());
-    if is_test(name) || owner.is_none_or(|owner| MAY_SPELL.contains(&owner)) {
+    if is_test(name) || !name.starts_with("crates/") || MAY_SPELL.iter().any(|dir| name.starts_with(dir)) {
         return Vec::new();
     }
     let lines = shipped(text).filter(|(_, line)| line.contains("\"skep.") && !line.trim_start().starts_with("//"));

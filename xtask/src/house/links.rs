@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 
+use crate::workspace::{crate_dir, read};
+
 /// Pages at the top of the repository.
-const TOP: [&str; 4] = ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "SECURITY.md"];
+const TOP: [&str; 5] = ["README.md", "CHANGELOG.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "SECURITY.md"];
 /// Directories with further pages.
 const DIRECTORIES: [&str; 2] = ["docs", "examples"];
 
@@ -38,10 +40,6 @@ pub(super) fn check(root: &Path) -> Result<Vec<String>, String> {
         }
     }
     Ok(findings)
-}
-
-fn read(path: &Path) -> Result<String, String> {
-    std::fs::read_to_string(path).map_err(|e| format!("read {}: {e}", path.display()))
 }
 
 /// Returns the numbered lines of a page that are not in a block of code.
@@ -97,10 +95,8 @@ fn spans(line: &str) -> impl Iterator<Item = &str> {
 fn exists(root: &Path, path: &str) -> bool {
     let mut parts = path.split("::").peekable();
     let name = parts.next().unwrap_or_default();
-    let mut dir = root.join("crates").join(name.strip_prefix("skep_").unwrap_or(name).replace('_', "-")).join("src");
-    if !dir.is_dir() {
-        return true;
-    }
+    let Some(dir) = crate_dir(root, &name.strip_prefix("skep_").unwrap_or(name).replace('_', "-")) else { return true };
+    let mut dir = dir.join("src");
     let mut file = dir.join("lib.rs");
     while let Some(part) = parts.peek() {
         dir.push(part);

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::edges::PURE;
-use crate::workspace::{Workspace, read};
+use crate::workspace::{Workspace, crate_dir, read};
 
 /// Returns findings about manifests and clippy.toml files.
 pub(super) fn check(workspace: &Workspace) -> Result<Vec<String>, String> {
@@ -25,13 +25,13 @@ pub(super) fn check(workspace: &Workspace) -> Result<Vec<String>, String> {
         }
     }
     for name in PURE {
-        let path = workspace.root.join("crates").join(name).join("clippy.toml");
+        let path = crate_dir(&workspace.root, name).ok_or_else(|| format!("the pure crate {name} is missing"))?.join("clippy.toml");
         let text = std::fs::read_to_string(&path).unwrap_or_default();
         for banned in
             ["std::collections::HashMap", "std::time::SystemTime::now", "std::time::Instant::now", "skep_types::clock::now"]
         {
             if !text.contains(banned) {
-                findings.push(format!("crates/{name}/clippy.toml: does not ban {banned}, but the crate is pure"));
+                findings.push(format!("{}: does not ban {banned}, but the crate is pure", path.display()));
             }
         }
     }

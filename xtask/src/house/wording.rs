@@ -6,34 +6,33 @@ const SEARCHES: [&str; 7] = ["contains", "starts_with", "ends_with", "strip_pref
 /// Code below `crates/` that reads texts which Skep cannot change.
 const FOREIGN: &[&str] = &[
     // Earlier releases and their shims.
-    "types/src/reason/released.rs",
-    "engine/src/leases.rs",
+    "base/types/src/reason/released.rs",
+    "host/engine/src/leases.rs",
     // Docker's texts, on which clients match.
-    "api/src/error.rs",
-    "api/src/host/build_text.rs",
-    "build/src/builder.rs",
-    "cli/src/advice.rs",
-    "cli/src/commands/build.rs",
-    "cli/src/commands/container/port_owner.rs",
-    "cli/src/commands/volume.rs",
-    "host-api/src/shim.rs",
-    "logdriver/src/tag.rs",
+    "server/api/src/error.rs",
+    "server/api/src/host/build_text.rs",
+    "images/build/src/builder.rs",
+    "client/cli/src/advice.rs",
+    "client/cli/src/commands/build.rs",
+    "client/cli/src/commands/container/port_owner.rs",
+    "client/cli/src/commands/volume.rs",
+    "host/host-api/src/shim.rs",
+    "host/logdriver/src/tag.rs",
     // The C library and other libraries.
-    "api/src/json_error.rs",
-    "engine/src/error.rs",
-    "volume-data/src/backups/s3/client.rs",
-    "image/src/registry/client.rs",
-    "linux/src/shim.rs",
-    "manager/src/error.rs",
+    "server/api/src/json_error.rs",
+    "host/engine/src/error.rs",
+    "data/volume-data/src/backups/s3/client.rs",
+    "images/image/src/registry/client.rs",
+    "host/linux/src/shim.rs",
+    "control/manager/src/error.rs",
     // ssh, sudo and nft.
-    "install/src/host/probe.rs",
-    "install/src/host/session.rs",
+    "client/install/src/host/probe.rs",
+    "client/install/src/host/session.rs",
     "skep/src/commands/playground/hints.rs",
 ];
 
 /// Code below `crates/` that tests the texts.
-const TESTS: [&str; 7] =
-    ["e2e/", "sim/", "bench/", "fuzz/", "testkit/", "buildkit/src/replay.rs", "logdriver/src/collectors.rs"];
+const TESTS: [&str; 3] = ["dev/", "images/buildkit/src/replay.rs", "host/logdriver/src/collectors.rs"];
 
 /// True if a line searches for a literal with several words.
 fn searches_words(line: &str) -> bool {

@@ -221,7 +221,7 @@ mod tests {
             ("api/src/server/viewer.rs", r#"const CALLS: &[Row] = &[(Method::GET, "/skep/v1/things", Hidden)];"#),
             ("own-api/src/lib.rs", TYPES),
         ] {
-            let path = root.path().join("crates").join(file);
+            let path = root.path().join("crates/server").join(file);
             write(&path, &text.replace(old, new)).unwrap();
         }
         routes(root.path())

@@ -7,12 +7,12 @@ use std::rc::Rc;
 
 use syn::{Attribute, Expr, GenericArgument, Item, Lit, Meta, PathArguments, Type, UseTree};
 
-use crate::workspace::read;
+use crate::workspace::{crate_dir, read};
 
 /// A module with a file of its own.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Module {
-    /// Directory of its crate below `crates`.
+    /// Its crate, without the prefix `skep-`.
     package: String,
     names: Vec<String>,
 }
@@ -28,6 +28,11 @@ impl Module {
         child
     }
 
+    /// Returns the path of its file in its crate.
+    fn file(&self) -> String {
+        format!("src/{}.rs", if self.names.is_empty() { "lib".to_owned() } else { self.names.join("/") })
+    }
+
     fn parent(&self) -> Self {
         let mut parent = self.clone();
         parent.names.pop();
@@ -38,8 +43,7 @@ impl Module {
 /// Shows the path of its file.
 impl std::fmt::Display for Module {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let name = if self.names.is_empty() { "lib".to_owned() } else { self.names.join("/") };
-        write!(f, "crates/{}/src/{name}.rs", self.package)
+        write!(f, "{}/{}", self.package, self.file())
     }
 }
 
@@ -55,7 +59,8 @@ impl Source {
     }
 
     pub(super) fn text(&self, module: &Module) -> Result<String, String> {
-        read(&self.root.join(module.to_string()))
+        let dir = crate_dir(&self.root, &module.package).ok_or_else(|| format!("read {module}: there is no such crate"))?;
+        read(&dir.join(module.file()))
     }
 
     fn file(&self, module: &Module) -> Result<Rc<syn::File>, String> {
