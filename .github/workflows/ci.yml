@@ -16,9 +16,6 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4.2.2
-        with:
-          # The previous release is built from its commit.
-          fetch-depth: 0
       - uses: ./.github/actions/debian
         with:
           run: .ci/run

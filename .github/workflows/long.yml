@@ -1,4 +1,4 @@
-# Runs each long job on a machine of its own: every week, on request, and for a release.
+# Runs each long job on a machine of its own: all of them every week and on request, and the gates for a release.
 name: long
 
 on:
@@ -6,6 +6,10 @@ on:
     - cron: "17 2 * * 1"
   workflow_dispatch:
   workflow_call:
+    inputs:
+      only-gates:
+        type: boolean
+        default: false
 
 permissions:
   contents: read
@@ -21,7 +25,7 @@ jobs:
         shell: bash
         run: |
           rustup toolchain install
-          jobs=$(cargo xtask long --list | jq --raw-input --null-input --compact-output '[inputs | split(" ")[0]]')
+          jobs=$(cargo xtask long --list ${{ inputs.only-gates && '--gates' || '' }} | jq --raw-input --null-input --compact-output '[inputs | split(" ")[0]]')
           echo "jobs=$jobs" >> "$GITHUB_OUTPUT"
 
   job:
@@ -40,9 +44,33 @@ jobs:
       - uses: ./.github/actions/debian
         with:
           run: cargo xtask long ${{ matrix.job }}
-      - if: startsWith(matrix.job, 'packages')
+      - if: matrix.job == 'packages'
         uses: actions/upload-artifact@v4
         with:
-          name: ${{ matrix.job }}
+          name: packages
           path: target/package/skep*
           if-no-files-found: error
+
+  client:
+    if: ${{ !inputs.only-gates }}
+    strategy:
+      fail-fast: false
+      matrix:
+        system: [macos-15, windows-2025]
+    runs-on: ${{ matrix.system }}
+    timeout-minutes: 60
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - uses: actions/checkout@v4.2.2
+      - if: runner.os == 'Windows'
+        run: |
+          choco install --yes --no-progress nasm
+          echo 'C:\Program Files\NASM' >> "$GITHUB_PATH"
+      - run: |
+          rustup toolchain install
+          cargo install --locked --path crates/skep
+          skep --version
+          cargo test --locked --package skep --test client
+          cargo test --locked --package skep-archive --lib local::

@@ -1,5 +1,4 @@
-# Runs all checks for each tag, and publishes the checked packages for x86-64 and arm64 with their checksums. The client for macOS and
-# Windows is built and tested, but not published.
+# Runs `.ci/run` and the gates for each tag, and publishes the packages for x86-64 and arm64 with their checksums.
 name: release
 
 on:
@@ -26,36 +25,29 @@ jobs:
     needs: version
     uses: ./.github/workflows/ci.yml
 
-  long:
+  gates:
     needs: version
     uses: ./.github/workflows/long.yml
+    with:
+      only-gates: true
 
-  client:
+  arm64:
     needs: version
-    strategy:
-      fail-fast: false
-      matrix:
-        system: [macos-15, windows-2025]
-    runs-on: ${{ matrix.system }}
-    timeout-minutes: 60
-    defaults:
-      run:
-        shell: bash
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4.2.2
-      - if: runner.os == 'Windows'
-        run: |
-          choco install --yes --no-progress nasm
-          echo 'C:\Program Files\NASM' >> "$GITHUB_PATH"
-      - run: |
-          rustup toolchain install
-          cargo install --locked --path crates/skep
-          skep --version
-          cargo test --locked --package skep --test client
-          cargo test --locked --package skep-archive --lib local::
+      - uses: ./.github/actions/debian
+        with:
+          run: cargo xtask package --target aarch64
+      - uses: actions/upload-artifact@v4
+        with:
+          name: packages-arm64
+          path: target/package/skep*
+          if-no-files-found: error
 
   publish:
-    needs: [ci, long, client]
+    needs: [ci, gates, arm64]
     runs-on: ubuntu-24.04
     permissions:
       contents: write

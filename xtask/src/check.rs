@@ -6,8 +6,9 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use self::scope::Scope;
+use crate::long::jobs::JOBS;
 use crate::test::E2E;
-use crate::workspace::{Workspace, call, cargo, exit_code, passes};
+use crate::workspace::{Workspace, cargo, exit_code, passes};
 use crate::{build, house, test, ui};
 
 /// Part of the usage of `cargo xtask`.
@@ -23,12 +24,12 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     let others: Vec<&str> = words.iter().copied().filter(|word| !matches!(*word, "--stress" | "--dry-run")).collect();
     let workspace = Workspace::read()?;
     let since = match others[..] {
-        [] if changed_files(&workspace, "HEAD")?.is_empty() => "HEAD~",
+        [] if workspace.changed_files("HEAD")?.is_empty() => "HEAD~",
         [] => "HEAD",
         ["--since", commit] => commit,
         _ => return Err(format!("usage:\n{USAGE}")),
     };
-    let files = changed_files(&workspace, since)?;
+    let files = workspace.changed_files(since)?;
     let scope = Scope::of(&files, &workspace.crates());
     let crates: Vec<&str> = scope.crates.iter().map(String::as_str).collect();
     println!(
@@ -37,6 +38,8 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
         if crates.is_empty() { "none".into() } else { crates.join(" ") }
     );
     println!("End-to-end tests: {}", scope.tests().collect::<Vec<_>>().join(" "));
+    let jobs = Vec::from_iter(JOBS.iter().filter(|job| job.concerns(&files)).map(|job| job.name));
+    println!("Left to `cargo xtask long`: {}", if jobs.is_empty() { "none".into() } else { jobs.join(" ") });
     let is_stressed = words.contains(&"--stress");
     if is_stressed && scope.changed_tests.is_empty() {
         return Err(
@@ -64,8 +67,7 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
         step("stress", || test::run(&["--stress", "-p", E2E, "-E", &filter]))?;
     }
     println!("The check has passed in {} s.", begin.elapsed().as_secs());
-    println!("Left to .ci/run: other crates and end-to-end tests, optimised tests, simulator, fuzzer, virtual machine.");
-    println!("Left to `cargo xtask long`: the jobs of `cargo xtask long --list`.");
+    println!("Left to .ci/run: other crates and end-to-end tests, fuzzer, virtual machine.");
     Ok(ExitCode::SUCCESS)
 }
 
@@ -76,11 +78,4 @@ fn step(name: &str, run: impl FnOnce() -> Result<ExitCode, String>) -> Result<()
     }
     println!("== {} s: {name}", begin.elapsed().as_secs());
     Ok(())
-}
-
-/// Lists the files that differ from a commit, including new and removed ones.
-fn changed_files(workspace: &Workspace, since: &str) -> Result<Vec<String>, String> {
-    let changed = call(&mut workspace.git(&["diff", "--name-only", "--no-renames", "-z", "--end-of-options", since, "--"]))?;
-    let new = call(&mut workspace.git(&["ls-files", "--others", "--exclude-standard", "-z"]))?;
-    Ok((changed + &new).split_terminator('\0').map(str::to_owned).collect())
 }

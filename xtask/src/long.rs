@@ -1,5 +1,5 @@
-//! `cargo xtask long`: the checks that take too long for each change. It remembers the jobs that have passed for the current files, so an
-//! interrupted run continues where it has stopped.
+//! `cargo xtask long`: the checks that take too long for each change. A result belongs to the commit on which the job ran, and a later
+//! change calls for the job again only if it touches the job's subject.
 
 pub(crate) mod jobs;
 
@@ -12,44 +12,115 @@ use crate::workspace::{Workspace, call, exit_code, passes, read, without_package
 use crate::{cache, packages};
 
 /// Part of the usage of `cargo xtask`.
-pub(crate) const USAGE: &str =
-    "  long [--again] [JOB…]  run the named jobs, or all, unless they have passed for the current files. Needs root
-  long --list            list the jobs with their results
+pub(crate) const USAGE: &str = "  long [JOB…] [--gates] [--since COMMIT] [--again | --list]
+                         run the named jobs, or all, unless they have passed on this commit. Needs root
+                         --gates   only those that a release must pass
+                         --since   only those whose subject has changed since the commit
+                         --again   also those that have passed on this commit
+                         --list    only list them, each with the commit on which it has last passed
 ";
 
-/// The manual, as Git's exclusions. `.ci/run` has all of its tests, and writing down the time of a job must not void its result.
-const MANUAL: [&str; 3] = [":(exclude)docs", ":(exclude,glob)*.md", ":(exclude,glob)examples/**/*.md"];
+/// The arguments of `cargo xtask long`.
+#[derive(Debug, Default)]
+struct Request<'a> {
+    names: Vec<&'a str>,
+    only_gates: bool,
+    since: Option<&'a str>,
+    again: bool,
+    only_list: bool,
+}
+
+impl<'a> Request<'a> {
+    fn read(arguments: &[&'a str]) -> Result<Self, String> {
+        let mut request = Self::default();
+        let mut words = arguments.iter().copied();
+        while let Some(word) = words.next() {
+            match word {
+                "--gates" => request.only_gates = true,
+                "--since" => request.since = Some(words.next().ok_or("long: --since needs a commit")?),
+                "--again" => request.again = true,
+                "--list" => request.only_list = true,
+                _ if word.starts_with('-') => return Err(format!("usage:\n{USAGE}")),
+                _ if JOBS.iter().any(|job| job.name == word) => request.names.push(word),
+                _ => return Err(format!("unknown job {word}: `cargo xtask long --list` shows all")),
+            }
+        }
+        Ok(request)
+    }
+
+    /// Returns the jobs that meet all conditions.
+    fn jobs(&self, workspace: &Workspace) -> Result<Vec<&'static Job>, String> {
+        let changed = self.since.map(|commit| workspace.changed_files(commit)).transpose()?;
+        let named = JOBS.iter().filter(|job| self.names.is_empty() || self.names.contains(&job.name));
+        let gates = named.filter(|job| job.is_gate || !self.only_gates);
+        Ok(gates.filter(|job| changed.as_ref().is_none_or(|files| job.concerns(files))).collect())
+    }
+}
+
+/// The last success of a job.
+struct Success {
+    commit: String,
+    seconds: u64,
+}
+
+impl Success {
+    fn file(job: &Job) -> Result<PathBuf, String> {
+        Ok(cache::path("long")?.join(job.name))
+    }
+
+    fn of(job: &Job) -> Option<Self> {
+        let text = read(&Self::file(job).ok()?).ok()?;
+        let (commit, seconds) = text.split_once(' ')?;
+        Some(Self { commit: commit.to_owned(), seconds: seconds.parse().ok()? })
+    }
+
+    fn describe(&self, workspace: &Workspace, job: &Job) -> String {
+        let since = match workspace.changed_files(&self.commit) {
+            Ok(files) if job.concerns(&files) => ", but its subject has changed",
+            Ok(_) => "",
+            Err(_) => ", which this clone lacks",
+        };
+        format!("passed in {} s on {:.8}{since}", self.seconds, self.commit)
+    }
+}
 
 /// Runs or lists jobs. A failed job does not stop the others.
 pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
-    let names: Vec<&str> = words.iter().copied().filter(|word| !matches!(*word, "--again" | "--list")).collect();
-    let jobs = jobs::named(&names)?;
+    let request = Request::read(words)?;
     let workspace = Workspace::read()?;
-    if words.contains(&"--list") {
-        return list(&workspace, &jobs).map(|()| ExitCode::SUCCESS);
-    }
-    if !packages::is_root() {
-        return Err("the long jobs create test hosts and install packages: run them as root".to_owned());
-    }
+    let jobs = request.jobs(&workspace)?;
     let mut failed = Vec::new();
-    for job in &jobs {
-        let tree = tree(&workspace)?;
-        if (words.contains(&"--again") || passed_in(job, &tree)?.is_none()) && !run_job(&workspace, job, &tree)? {
-            failed.push(job.name);
+    if !request.only_list {
+        if !packages::is_root() {
+            return Err("the long jobs create test hosts and install packages: run them as root".to_owned());
+        }
+        for job in &jobs {
+            let commit = clean_commit(&workspace)?;
+            let has_passed = Success::of(job).is_some_and(|success| Some(success.commit) == commit);
+            if (request.again || !has_passed) && !run_job(&workspace, job, commit)? {
+                failed.push(job.name);
+            }
         }
     }
-    list(&workspace, &jobs)?;
+    if jobs.is_empty() {
+        eprintln!("No job is selected.");
+    }
+    for job in &jobs {
+        let result = Success::of(job).map_or("no result".to_owned(), |success| success.describe(&workspace, job));
+        println!("{:19}{:6}{}: {result}", job.name, if job.is_gate { "gate" } else { "" }, job.purpose);
+    }
     if !failed.is_empty() {
         println!("FAILED: {}", failed.join(" "));
     }
-    let tree = tree(&workspace)?;
-    let open = JOBS.iter().filter(|job| !matches!(passed_in(job, &tree), Ok(Some(_)))).count();
-    println!("{open} of {} jobs have not passed for the current files", JOBS.len());
     Ok(exit_code(failed.is_empty()))
 }
 
-fn run_job(workspace: &Workspace, job: &Job, before: &str) -> Result<bool, String> {
-    write(&record(job)?, "")?;
+/// Runs a job, and records its result for the commit, if there is one.
+fn run_job(workspace: &Workspace, job: &Job, commit: Option<String>) -> Result<bool, String> {
+    if commit.is_some() {
+        // A failure must not leave an earlier success in the list.
+        write(&Success::file(job)?, "")?;
+    }
     let begin = Instant::now();
     let seed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let mut has_passed = true;
@@ -63,44 +134,21 @@ fn run_job(workspace: &Workspace, job: &Job, before: &str) -> Result<bool, Strin
     }
     let seconds = begin.elapsed().as_secs();
     println!("== {seconds} s: {} has {}", job.name, if has_passed { "passed" } else { "failed" });
-    if tree(workspace)? != before {
-        println!("Files have changed during {}, so its result is not remembered.", job.name);
-    } else if has_passed {
-        write(&record(job)?, &format!("{before} {seconds}"))?;
+    match (commit, clean_commit(workspace)?) {
+        (Some(before), Some(after)) if before == after => {
+            if has_passed {
+                write(&Success::file(job)?, &format!("{before} {seconds}"))?;
+            }
+        }
+        _ => println!("The files were not those of one commit during {}, so its result is not recorded.", job.name),
     }
     Ok(has_passed)
 }
 
-fn list(workspace: &Workspace, jobs: &[&Job]) -> Result<(), String> {
-    let tree = tree(workspace)?;
-    for job in jobs {
-        let result = passed_in(job, &tree)?.map_or("not passed".to_owned(), |seconds| format!("passed in {seconds} s"));
-        println!("{:20}{result:18}{}", job.name, job.purpose);
-    }
-    Ok(())
-}
-
-/// Returns the file with the last success of a job: the tree, and the seconds that it took.
-fn record(job: &Job) -> Result<PathBuf, String> {
-    Ok(cache::path("long")?.join(job.name))
-}
-
-/// Returns the seconds in which a job has passed for a tree.
-fn passed_in(job: &Job, tree: &str) -> Result<Option<u64>, String> {
-    Ok(read(&record(job)?).ok().and_then(|text| text.strip_prefix(tree)?.trim().parse().ok()))
-}
-
-/// Returns Git's ID for the current files, without the manual. It stays the same when they are committed.
-fn tree(workspace: &Workspace) -> Result<String, String> {
-    // Its own index and objects leave the repository as it is, which may belong to another user than root.
-    let dir = workspace.target.join(format!("long-{}", std::process::id()));
-    cache::empty(&dir)?;
-    let git =
-        |words: &[&str]| call(workspace.git(words).env("GIT_INDEX_FILE", dir.join("index")).env("GIT_OBJECT_DIRECTORY", &dir));
-    let add = [&["-c", "core.compression=0", "add", "--all", "--"][..], &MANUAL].concat();
-    let tree = git(&add).and_then(|_| git(&["write-tree"]));
-    std::fs::remove_dir_all(&dir).map_err(|e| format!("remove {}: {e}", dir.display()))?;
-    Ok(tree?.trim().to_owned())
+/// Returns the current commit, unless a file differs from it.
+fn clean_commit(workspace: &Workspace) -> Result<Option<String>, String> {
+    let commit = call(&mut workspace.git(&["rev-parse", "HEAD"]))?.trim().to_owned();
+    Ok(workspace.changed_files(&commit)?.is_empty().then_some(commit))
 }
 
 #[cfg(test)]
@@ -108,22 +156,36 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_file_except_the_manual_voids_the_results() {
+    fn result_belongs_to_its_commit_and_outlives_unrelated_changes() {
         let dir = tempfile::tempdir().unwrap();
-        let workspace = Workspace { root: dir.path().join("clone"), target: dir.path().join("target"), packages: Vec::new() };
-        write(&workspace.root.join("Cargo.toml"), "").unwrap();
-        call(&mut workspace.git(&["init", "--quiet"])).unwrap();
-        let voids = |file: &str| {
-            let before = tree(&workspace).unwrap();
+        let workspace = Workspace { root: dir.path().to_owned(), target: PathBuf::new(), packages: Vec::new() };
+        let git = |line: &str| call(&mut workspace.git(&line.split(' ').collect::<Vec<_>>())).unwrap();
+        let commit = |file: &str| {
             write(&workspace.root.join(file), "new").unwrap();
-            tree(&workspace).unwrap() != before
+            git("add --all");
+            git("-c user.name=a -c user.email=a@example.com -c commit.gpgsign=false commit -qm files");
+            clean_commit(&workspace).unwrap().unwrap()
         };
-        assert_eq!(["README.md", "docs/internals/checks.md", "docs/page.png"].map(voids), [false; 3]);
-        assert_eq!(
-            ["SECURITY.md", "docs/reference/api.md", "examples/README.md", "examples/a/README.md"].map(voids),
-            [false; 4]
-        );
-        assert!(voids("examples/a/compose.yaml"));
-        assert_eq!(["Cargo.toml", "crates/dev/e2e/input.md", "crates/dev/e2e/docs/host.sh"].map(voids), [true; 3]);
+        git("init --quiet");
+        let success = Success { commit: commit("README.md"), seconds: 5 };
+        let due = || {
+            let jobs = Request::read(&["--gates", "--since", &success.commit]).unwrap().jobs(&workspace).unwrap();
+            Vec::from_iter(jobs.iter().map(|job| job.name))
+        };
+        let libraries = JOBS.iter().find(|job| job.name == "libraries").unwrap();
+
+        commit("crates/client/cli/src/advice.rs");
+        assert_eq!(due(), [""; 0]);
+        assert_eq!(success.describe(&workspace, libraries), format!("passed in 5 s on {:.8}", success.commit));
+
+        write(&workspace.root.join("deny.toml"), "").unwrap();
+        assert_eq!(clean_commit(&workspace), Ok(None));
+        assert_eq!(due(), ["libraries"]);
+        assert!(success.describe(&workspace, libraries).ends_with("its subject has changed"));
+    }
+
+    #[test]
+    fn at_most_eight_jobs_gate_a_release() {
+        assert!((1..=8).contains(&JOBS.iter().filter(|job| job.is_gate).count()));
     }
 }

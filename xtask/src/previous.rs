@@ -15,23 +15,23 @@ pub(crate) struct TestedRelease {
     commit: &'static str,
     /// The variable that names the program, for this task and for the tests.
     pub(crate) variable: &'static str,
-    /// The module of its tests.
+    /// A part of the names of its tests, which are all long.
     pub(crate) tests: &'static str,
 }
 
-/// Version 0.2.0, for mixed swarms.
+/// Version 0.3.0, for mixed swarms.
 pub(crate) const PREVIOUS: TestedRelease = TestedRelease {
     name: "previous",
-    commit: "549df71826339caf16e6bcfca8825591773708b0",
+    commit: "7901d73e2836b7c773bceed655d2f57470b02a80",
     variable: "SKEP_PREVIOUS",
-    tests: "released::mixed::",
+    tests: "released::long::mixed::",
 };
 /// The release with the oldest shims that a daemon must take over.
 pub(crate) const FIRST: TestedRelease = TestedRelease {
     name: "first",
     commit: "c32f792907bfa8c485b3c48cf565bfffed75fe59",
     variable: "SKEP_FIRST",
-    tests: "released::long::",
+    tests: "released::long::containers_of_the_first_release",
 };
 
 /// Part of the usage of `cargo xtask`.

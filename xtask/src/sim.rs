@@ -4,8 +4,7 @@
 use std::path::Path;
 use std::process::{Child, Command, ExitCode};
 
-use crate::build::{BuildProfile, build, compile};
-use crate::test::OPTIMISED;
+use crate::build::{BuildProfile, build};
 use crate::workspace::Workspace;
 
 /// Usage text of `cargo xtask sim`.
@@ -19,7 +18,6 @@ pub(crate) const USAGE: &str = "  sim [--hours N] [--within SECONDS] [--seed S] 
                          simulate N sequences of 30 actions and faults around a database, and check that it loses no rows
   sim --liars N [--seed S] [--keep-going]
                          simulate N swarms with a worker that lies, and check that it affects only its own tasks
-  sim --build            only build the simulator and the optimised tests
 ";
 
 /// Settings of glibc's allocator: large pages for the heap, and more free blocks of each size. Saves a tenth of the time.
@@ -33,9 +31,6 @@ const STRIDE: u64 = 1_000_000;
 /// If it cannot be built or started.
 pub(crate) fn run(options: &[&str]) -> Result<ExitCode, String> {
     let workspace = Workspace::read()?;
-    if options == ["--build"] {
-        return compile(&workspace, BuildProfile::Fast, &OPTIMISED, &["--bins", "--tests"]).map(|_| ExitCode::SUCCESS);
-    }
     let (mut hours, mut seed, mut counted, mut rest) = (1.0, 1, None, Vec::new());
     let mut words = options.iter();
     while let Some(w) = words.next() {

@@ -18,7 +18,7 @@ use crate::{cache, packages, previous};
 /// Part of the usage of `cargo xtask`.
 pub(crate) const USAGE: &str = "  test [-p CRATE]… [-E FILTERSET] [NAME…] [OPTIONS…]
                          run all tests except the long ones, or those of them that are selected; OPTIONS go to `cargo nextest run`
-  test --long …          select among the tests in modules named `long` instead; includes --sid
+  test --long …          select among the long tests instead; includes --sid
   test --swarm-host      run the tests of containers on one host through a swarm socket
   test --stress …        run each selected test ten times, while daemons are paused at random
   test --sid …           use Docker's clients of Debian sid, too
@@ -26,10 +26,10 @@ pub(crate) const USAGE: &str = "  test [-p CRATE]… [-E FILTERSET] [NAME…] [O
 
 /// The crate with the end-to-end tests.
 pub(crate) const E2E: &str = "skep-e2e";
-/// The crates with tests that need optimisations.
-pub(crate) const OPTIMISED: [&str; 2] = ["skep-plan", "skep-sim"];
-/// The tests of `cargo xtask long`.
-const LONG: &str = "test(/(^|::)long::/)";
+/// The crates whose long tests plan or simulate many events, and need optimisations.
+const OPTIMISED: [&str; 2] = ["skep-plan", "skep-sim"];
+/// The tests of `cargo xtask long`. `.config/nextest.toml` selects the others.
+const LONG: &str = "not default()";
 /// Tests of hosts mostly wait: it takes this many to keep two cores busy.
 const THREADS: usize = 7;
 
@@ -38,19 +38,19 @@ const THREADS: usize = 7;
 enum Stage {
     Unit,
     EndToEnd,
-    /// Tests that plan or simulate many events. They come last, because they need a second build.
+    /// The long tests of [`OPTIMISED`]. They come last, because they need a second build.
     Optimised,
 }
 
 impl Stage {
-    /// Returns the filterset. Together with the long tests, the stages contain each test once.
+    /// Returns the filterset. The stages of both levels together contain each test once.
     fn filter(self, is_long: bool) -> String {
         let level = if is_long { LONG } else { "default()" };
+        let optimised = format!("{LONG} & package(/^({})$/)", OPTIMISED.join("|"));
         match self {
-            Self::Unit => format!("{level} & not package(={E2E})"),
+            Self::Unit => format!("{level} & not package(={E2E}) & not ({optimised})"),
             Self::EndToEnd => format!("{level} & package(={E2E})"),
-            Self::Optimised if is_long => "none()".to_owned(),
-            Self::Optimised => format!("not default() & not {LONG}"),
+            Self::Optimised => format!("{level} & {optimised}"),
         }
     }
 }

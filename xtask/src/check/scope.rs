@@ -57,7 +57,6 @@ pub(crate) const RELATED: &[(&str, &[&str])] = &[
     ("crates/server/ui/src/", &["page::access::"]),
     ("crates/server/ui/web/", &["page::browser::"]),
     ("crates/data/volume-data/", &["swarm::moved_volumes::", "swarm::backups::"]),
-    ("xtask/src/previous.rs", &["released::mixed::"]),
 ];
 
 /// The crates and tests that `cargo xtask check` covers.

@@ -12,7 +12,7 @@ const NO_CHECKS: [&str; 4] = ["check", "long", "commands", "tables"];
 /// Forms of tasks that repeat other checks for a developer.
 const BY_HAND: [&str; 4] = ["previous", "test --stress", "ui --test", "package --binary"];
 
-/// Returns a finding for each task without a level, and for each outdated row in the table of `cargo xtask check`.
+/// Returns a finding for each task without a level, and for each outdated path or test in the tables of `check` and `long`.
 pub(super) fn check(root: &Path) -> Result<Vec<String>, String> {
     let ci = read(&root.join(".ci/run"))?;
     let jobs = JOBS.iter().flat_map(|job| job.commands.iter().copied());
@@ -34,6 +34,9 @@ pub(super) fn check(root: &Path) -> Result<Vec<String>, String> {
         let missing = tests.iter().filter(|test| !exists(test)).chain((!root.join(path).exists()).then_some(path));
         findings.extend(missing.map(|name| format!("xtask/src/check/scope.rs: {name} does not exist")));
     }
+    let exists = |path: &&&str| root.join(path).exists() || root.join(format!("{path}.rs")).exists();
+    let missing = JOBS.iter().flat_map(|job| job.subject).filter(|path| !exists(path));
+    findings.extend(missing.map(|path| format!("xtask/src/long/jobs.rs: {path} does not exist")));
     Ok(findings)
 }
 
