@@ -17,7 +17,7 @@ mod swarm;
 mod user;
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 pub use self::action::Action;
 use self::action::Kind;
@@ -62,8 +62,6 @@ pub struct Report {
 struct Sequence {
     swarm: Swarm,
     journal: Journal,
-    /// The binary of the previous release. Without it, there are no downgrades.
-    previous: Option<PathBuf>,
     /// The labels of the service, which each deploy writes to the Compose file.
     labels: BTreeMap<&'static str, String>,
     /// The first volume is a directory of the project.
@@ -80,17 +78,18 @@ struct Sequence {
 }
 
 /// Runs actions on new hosts, until the first finding. The lowest two bits of `seed` select the first labels of the service,
-/// and the next one whether a volume is a directory.
+/// and the next one whether a volume is a directory. With the program of the `previous` release, every fifth sequence begins with an
+/// upgrade.
 ///
 /// # Panics
 /// If the hosts cannot be created.
 #[must_use]
 pub fn run(seed: u64, actions: &[Action], previous: Option<&Path>) -> Report {
-    let swarm = Swarm::start();
+    let previous = if seed.is_multiple_of(5) { previous } else { None };
+    let swarm = Swarm::start(previous);
     let mut sequence = Sequence {
         journal: Journal::create(&swarm.dir().join("journal")),
         swarm,
-        previous: previous.map(Path::to_owned),
         labels: user::first_labels(seed),
         has_directory: seed & 4 == 4,
         volumes: VOLUMES.map(|volume| format!("{STACK}_{volume}")),
@@ -103,6 +102,9 @@ pub fn run(seed: u64, actions: &[Action], previous: Option<&Path>) -> Report {
     let mut begun = Vec::new();
     let mut steps = || {
         sequence.begin()?;
+        if previous.is_some() {
+            sequence.upgrade()?;
+        }
         for action in actions {
             begun.push(*action);
             sequence.step(*action)?;
@@ -188,7 +190,6 @@ impl Sequence {
             Kind::DamageStore => self.damage_store(action),
             Kind::RestartDaemon => self.restart_daemon(action),
             Kind::StopDaemon => self.fail(action, Fault::StoppedDaemon),
-            Kind::Downgrade => self.downgrade(action),
             Kind::PowerLoss | Kind::LoseLeader => self.fail(action, Fault::PowerLoss),
             Kind::Cut => self.fail(action, Fault::Cut),
             Kind::KillDaemon => self.fail(action, Fault::KilledDaemon),

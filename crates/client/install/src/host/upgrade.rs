@@ -211,7 +211,7 @@ async fn host(members: &Members<'_>, program: &ServerBinary, node: &Value) -> Re
         Installed::Other => {}
     }
     let before = containers(&session, "/containers/json").await?;
-    let former = FormerDaemon::read(session.client()).await?;
+    let former = FormerDaemon::read(&session.client()).await?;
     // An interrupted upgrade may have left an older binary.
     session.run(DISCARD).await?;
     let result = match program.install(&session, &[SAME_RELEASE, KEEP].concat()).await {
@@ -220,7 +220,7 @@ async fn host(members: &Members<'_>, program: &ServerBinary, node: &Value) -> Re
     };
     let Err(cause) = result else {
         session.run(DISCARD).await?;
-        return Ok(("upgraded", former.backup(session.client()).await?));
+        return Ok(("upgraded", former.backup(&session.client()).await?));
     };
     // The connection may be the cause.
     drop(session);

@@ -70,7 +70,7 @@ fn main() -> ExitCode {
     };
     let previous = released::previous();
     if previous.is_none() {
-        eprintln!("sequences: downgrades are left out, because SKEP_PREVIOUS is not set");
+        eprintln!("sequences: upgrades are left out, because SKEP_PREVIOUS is not set");
     }
     let began = Instant::now();
     let next = AtomicU64::new(0);

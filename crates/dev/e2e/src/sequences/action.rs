@@ -31,7 +31,6 @@ pub(super) enum Kind {
     DamageStore,
     RestartDaemon,
     StopDaemon,
-    Downgrade,
     PowerLoss,
     Cut,
     KillDaemon,
@@ -47,7 +46,7 @@ pub(super) enum Kind {
 }
 
 /// Each kind with its name and its relative frequency. Slow actions are rare.
-const KINDS: [(Kind, &str, usize); 35] = [
+const KINDS: [(Kind, &str, usize); 34] = [
     (Kind::Update, "update", 3),
     (Kind::Rollback, "rollback", 2),
     (Kind::StackRollback, "stack-rollback", 2),
@@ -70,7 +69,6 @@ const KINDS: [(Kind, &str, usize); 35] = [
     (Kind::DamageStore, "damage-store", 2),
     (Kind::RestartDaemon, "restart-daemon", 3),
     (Kind::StopDaemon, "stop-daemon", 2),
-    (Kind::Downgrade, "downgrade", 1),
     (Kind::PowerLoss, "power-loss", 3),
     (Kind::Cut, "cut", 2),
     (Kind::KillDaemon, "kill-daemon", 2),

@@ -1,4 +1,4 @@
-//! Actions on hosts: failures, repairs, restarts of daemons, and changes of the release.
+//! Actions on hosts: failures, repairs, restarts of daemons, and upgrades.
 
 use std::path::Path;
 use std::time::Duration;
@@ -206,32 +206,19 @@ impl Sequence {
         self.swarm.await_all(first).map(|()| Outcome::Done)
     }
 
-    /// Replaces the daemon of a host.
-    fn install(&mut self, host: &str, program: &Path) -> Result<(), Finding> {
-        self.swarm.note(&format!("{host} starts {}", program.display()));
-        self.swarm.bed.stop_daemon(host);
-        self.swarm.bed.start_daemon_of(host, program);
-        self.swarm.await_all(host)?;
-        self.check_rows()
-    }
-
-    /// Returns to the previous release on the database's host or on all hosts, perhaps moves the volumes, and upgrades again.
-    pub(super) fn downgrade(&mut self, action: Action) -> Result<Outcome, Finding> {
-        let Some(previous) = self.previous.clone() else { return Ok(Outcome::Skipped) };
-        self.choose_host(action)?;
-        let hosts = if action.choice(3) == 0 { vec![self.holder()] } else { HOSTS.to_vec() };
-        for host in &hosts {
-            self.install(host, &previous)?;
+    /// Upgrades the hosts one after the other, and moves the volumes while they run different releases.
+    pub(super) fn upgrade(&mut self) -> Result<(), Finding> {
+        for host in HOSTS {
+            self.swarm.note(&format!("==== upgrade {host}"));
+            self.swarm.bed.stop_daemon(host);
+            self.swarm.bed.start_daemon(host);
+            self.swarm.await_all(host)?;
+            self.settle()?;
+            if host == HOSTS[0] {
+                self.step("move".parse()?)?;
+            }
         }
-        self.settle()?;
-        if action.is_patient() {
-            self.move_volumes(action)?;
-        }
-        let current = self.swarm.bed.playground.place.binary.clone();
-        for host in &hosts {
-            self.install(host, &current)?;
-        }
-        self.settle()?;
-        self.update(action)
+        self.count("upgrade");
+        Ok(())
     }
 }

@@ -10,7 +10,7 @@ use skep_testkit::images::{archive, busybox};
 
 use super::{Finding, SERVICE};
 use crate::Run;
-use crate::testbed::Testbed;
+use crate::testbed::{Testbed, binary};
 
 /// The hosts. All of them are managers.
 pub(super) const HOSTS: [&str; 3] = ["manager", "worker1", "worker2"];
@@ -29,8 +29,10 @@ pub(super) struct Swarm {
 }
 
 impl Swarm {
-    pub(super) fn start() -> Self {
-        let bed = Testbed::bare(HOSTS.len() as u8, &[]);
+    /// The daemons run the program `first`, if it is given, until their next start.
+    pub(super) fn start(first: Option<&Path>) -> Self {
+        let mut bed = Testbed::bare_of(first.map_or_else(binary, Path::to_owned), HOSTS.len() as u8, |_| Vec::new());
+        bed.playground.place.binary = binary();
         bed.form_with_defaults(HOSTS.len());
         let swarm = Self { bed, absent: Cell::new(""), began: Instant::now(), transcript: RefCell::default() };
         HOSTS.into_iter().for_each(|host| swarm.load_image(host));

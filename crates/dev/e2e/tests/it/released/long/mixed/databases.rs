@@ -1,4 +1,4 @@
-//! Two databases that write all the time while their hosts change the release: one with default labels, and one with a standby.
+//! Two databases that write all the time while their hosts are upgraded: one with default labels, and one with a standby.
 
 use std::path::Path;
 use std::process::Command;
@@ -7,7 +7,7 @@ use skep_e2e::rows::{self, COMMAND, Event, Journal};
 use skep_e2e::testbed::Testbed;
 use skep_e2e::{Run, that, wait};
 
-use super::mixed::HOSTS;
+use super::HOSTS;
 
 /// The database with default labels.
 pub(super) const PLAIN: &str = "plain";

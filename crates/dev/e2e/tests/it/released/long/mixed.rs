@@ -1,4 +1,6 @@
-//! A swarm of three managers is upgraded from the previous release and back, host by host, under load.
+//! A swarm of the previous release is upgraded host by host, under load. The way back is the backup that its managers make.
+
+mod databases;
 
 use std::path::Path;
 use std::process::Command;
@@ -11,10 +13,11 @@ use skep_e2e::testbed::{LONG, Testbed, binary};
 use skep_e2e::{Run, images, missing, released, that, wait, web};
 use skep_testkit::images::{archive, busybox};
 use skep_testkit::skip;
+use skep_types::migrations::{PREVIOUS, UPGRADE_BACKUP};
 
-use super::databases::{COPIED, Database, PLAIN};
+use self::databases::{COPIED, Database, PLAIN};
 
-pub(super) const HOSTS: [&str; 3] = ["manager", "worker1", "worker2"];
+const HOSTS: [&str; 3] = ["manager", "worker1", "worker2"];
 const PORT: u16 = 8080;
 /// Number of clients of the published port.
 const CLIENTS: usize = 2;
@@ -133,7 +136,7 @@ fn under_load(bed: &Testbed, steps: impl FnOnce()) {
     assert!(tally.answered > 0 && writes > 0);
 }
 
-/// Creates a service. Objects that the current version writes must remain readable.
+/// Creates a service, whose tasks run on all hosts.
 fn create_service(bed: &Testbed) {
     let _ = bed.d("manager", "service create -d --quiet --name new --replicas 3 ws:1").ok();
     bed.await_running("manager", "new", 3);
@@ -141,19 +144,48 @@ fn create_service(bed: &Testbed) {
 
 /// Runs a command of a release in the project `shop`, whose service without tasks has this version.
 fn in_project(bed: &Testbed, program: &Path, host: &str, version: u32, line: &str) -> String {
-    // The releases differ in this default.
-    let order = "deploy: {update_config: {order: stop-first}}";
     let file = format!(
-        "name: shop\nservices:\n  idle: {{image: 'ws:1', pull_policy: never, scale: 0, configs: [c], {order}}}\nconfigs: {{c: {{content: v{version}}}}}"
+        "name: shop\nservices:\n  idle: {{image: 'ws:1', pull_policy: never, scale: 0, configs: [c]}}\nconfigs: {{c: {{content: v{version}}}}}"
     );
     std::fs::write(bed.scratch().join("compose.yaml"), file).expect("written");
     let socket = format!("unix://{}", bed.host(host).socket(&bed.playground.place).display());
     Run::of(Command::new(program).env("DOCKER_HOST", socket).args(line.split(' ')).current_dir(bed.scratch())).ok()
 }
 
+/// Runs the dry run of this version against managers of the previous release.
+fn check_dry_run(bed: &Testbed) {
+    let index = || bed.d("manager", "service inspect --format {{.Version.Index}} register shop_idle").ok();
+    let before = index();
+    let report = in_project(bed, &binary(), "manager", 1, "host upgrade --dry-run");
+    assert_eq!(index(), before);
+    assert!(report.contains(&format!("  worker2 ({}): ", PREVIOUS.version)), "{report}");
+    assert!(report.contains("accepts the labels of all services"), "{report}");
+}
+
+/// Follows "Go back" in `docs/upgrade.md`. The first `managers` hosts join as managers.
+fn go_back(bed: &Testbed, old: &Path, first: &str, managers: usize) {
+    for host in HOSTS {
+        bed.sh(host, "skep swarm leave --force").ok();
+    }
+    for host in HOSTS {
+        bed.stop_daemon(host);
+        bed.start_daemon_of(host, old);
+    }
+    let run = |host: &str, line: &str| bed.sh(host, &format!("{} {line}", old.display())).ok();
+    let file = bed.swarm_dir(first).join(UPGRADE_BACKUP);
+    run(first, &format!("swarm restore --advertise-addr {} {}", bed.address(first), file.display()));
+    for (number, host) in HOSTS.into_iter().enumerate().filter(|(_, host)| *host != first) {
+        let token = run(first, if number < managers { "swarm join-token -q manager" } else { "swarm join-token -q worker" });
+        run(host, &format!("swarm join --advertise-addr {} --token {token} {}", bed.address(host), bed.address(first)));
+    }
+    wait("the same nodes with the previous release", || {
+        let nodes = bed.d(first, "node ls --format {{.Status}}:{{.EngineVersion}}").out;
+        that(nodes == format!("Ready:{}\n", PREVIOUS.version).repeat(HOSTS.len()), nodes)
+    });
+}
+
 /// Upgrades a follower, which must work with the leader of the previous release.
-fn check_one_new_manager(bed: &Testbed) {
-    let host = order(bed)[0];
+fn check_one_new_manager(bed: &Testbed, host: &str) {
     replace(bed, host, &binary());
     assert_eq!(in_project(bed, &binary(), host, 1, "up"), "Stack shop is up to date");
     in_project(bed, &binary(), host, 2, "up");
@@ -162,28 +194,61 @@ fn check_one_new_manager(bed: &Testbed) {
 }
 
 #[test]
-fn managers_are_upgraded_and_downgraded_under_load() {
+fn managers_are_upgraded_under_load_and_their_backup_leads_back() {
     if let Some(why) = missing() {
         return skip(why);
     }
     let Some(old) = released::previous() else { return skip("needs the previous release in SKEP_PREVIOUS") };
     let bed = start(&old);
-    super::dry_run::check(&bed, &old);
     in_project(&bed, &old, "manager", 1, "up");
+    check_dry_run(&bed);
     let history = "stack history --quiet shop";
+    let first = order(&bed)[0];
     under_load(&bed, || {
-        check_one_new_manager(&bed);
+        check_one_new_manager(&bed, first);
         replace_all(&bed, &binary());
         create_service(&bed);
         // Clients of the previous release keep their routes.
         in_project(&bed, &old, "manager", 3, "up");
         in_project(&bed, &old, "manager", 3, "stack rollback --wait shop 1");
         assert_eq!(in_project(&bed, &binary(), "manager", 1, history), "4\n3\n2\n1");
-        replace_all(&bed, &old);
-        assert_eq!(in_project(&bed, &old, "manager", 1, "up"), "Stack shop is up to date");
-        assert_eq!(in_project(&bed, &old, "manager", 1, history), "1");
-        bed.await_running("manager", "new", 3);
     });
+
+    go_back(&bed, &old, first, HOSTS.len());
+    await_managers(&bed, "manager");
+    assert_eq!(in_project(&bed, &old, "manager", 1, "up"), "Stack shop is up to date");
+    assert_eq!(in_project(&bed, &old, "manager", 1, history), "1");
+    bed.d("manager", "service inspect new").fails("new");
+    bed.await_running("manager", "web", 3);
+    wait("the page", || web::get(&bed.address(first), PORT));
+}
+
+#[test]
+fn volume_of_a_worker_keeps_its_rows_on_the_way_back() {
+    if let Some(why) = missing() {
+        return skip(why);
+    }
+    let Some(image) = busybox() else { return skip("needs the static busybox") };
+    let Some(old) = released::previous() else { return skip("needs the previous release in SKEP_PREVIOUS") };
+    let bed = Testbed::bare_of(old.clone(), 3, |_| Vec::new());
+    bed.form_with_defaults(1);
+    bed.load(archive(&image, "busybox:latest"));
+    let _ = bed.d("manager", "node update --availability pause manager").ok();
+    let mut plain = Database::create(&bed, PLAIN);
+    let upgrade = |plain: &mut Database<'_>| {
+        for host in HOSTS.into_iter().rev() {
+            bed.stop_daemon(host);
+            bed.start_daemon_of(host, &binary());
+            plain.check();
+        }
+        assert_eq!(HOSTS.map(|host| bed.swarm_dir(host).join(UPGRADE_BACKUP).exists()), [true, false, false]);
+        std::fs::read(bed.swarm_dir("manager").join(UPGRADE_BACKUP)).expect("the backup")
+    };
+    let backup = upgrade(&mut plain);
+    plain.restart();
+    go_back(&bed, &old, "manager", 1);
+    plain.check();
+    assert!(upgrade(&mut plain) != backup, "the second upgrade has made no backup");
 }
 
 #[test]
@@ -212,87 +277,37 @@ fn host_that_was_upgraded_before_the_leader_is_the_same_node_when_it_joins_again
 }
 
 #[test]
-fn databases_keep_their_rows_through_upgrades_and_a_downgrade() {
+fn databases_keep_their_rows_through_an_upgrade() {
     if let Some(why) = missing() {
         return skip(why);
     }
     let Some(image) = busybox() else { return skip("needs the static busybox") };
     let Some(old) = released::previous() else { return skip("needs the previous release in SKEP_PREVIOUS") };
-    let bed = Testbed::bare_of(old.clone(), 3, |_| Vec::new());
+    let mut bed = Testbed::bare_of(old.clone(), 3, |_| Vec::new());
     bed.form_with_defaults(3);
     bed.load(archive(&image, "busybox:latest"));
+    // A host that loses its power returns with this version.
+    bed.playground.place.binary = binary();
     let (mut plain, mut copied) = (Database::create(&bed, PLAIN), Database::create(&bed, COPIED));
-    let install = |program: &Path, mut databases: [&mut Database<'_>; 2]| {
-        for host in order(&bed) {
-            replace(&bed, host, program);
-            databases.iter_mut().for_each(|database| database.check());
-        }
+    let upgrade = |host: &str, databases: [&mut Database<'_>; 2]| {
+        replace(&bed, host, &binary());
+        databases.into_iter().for_each(Database::check);
     };
-    install(&binary(), [&mut plain, &mut copied]);
+    let [first, second, last] = order(&bed)[..] else { panic!("three managers") };
+    upgrade(first, [&mut plain, &mut copied]);
+    // Three moves pass each host, so both releases send and receive.
+    for program in [&old, &binary(), &old] {
+        plain.move_on(program);
+    }
+    upgrade(second, [&mut plain, &mut copied]);
+    // In the middle of the upgrade.
+    copied.fail_over();
+    await_managers(&bed, "manager");
+    upgrade(last, [&mut plain, &mut copied]);
     plain.move_on(&binary());
     plain.back_up();
-    install(&old, [&mut plain, &mut copied]);
-    plain.move_on(&old);
     copied.fail_over();
     await_managers(&bed, "manager");
-    // In the middle of an upgrade.
-    for host in order(&bed).into_iter().take(2) {
-        replace(&bed, host, &binary());
-    }
-    copied.fail_over();
-    await_managers(&bed, "manager");
-    install(&binary(), [&mut plain, &mut copied]);
     plain.restart();
     copied.restart();
-}
-
-#[test]
-fn standbys_on_the_previous_release_get_a_heartbeat_each() {
-    if let Some(why) = missing() {
-        return skip(why);
-    }
-    let Some(image) = busybox() else { return skip("needs the static busybox") };
-    let Some(old) = released::previous() else { return skip("needs the previous release in SKEP_PREVIOUS") };
-    let bed = Testbed::bare_of(old, 2, |_| Vec::new());
-    bed.stop_daemon("manager");
-    bed.start_daemon_of("manager", &binary());
-    bed.form_with_defaults(1);
-    bed.load(archive(&image, "busybox:latest"));
-    let _ = bed.d("manager", "node update --availability pause worker1").ok();
-    let create =
-        "service create --name db --replicas 2 -l skep.volume.copies=2 --mount src=d{{.Task.Slot}},dst=/d busybox sleep 9999";
-    let _ = bed.d("manager", create).ok();
-    let _ = bed.d("manager", "node update --availability active worker1").ok();
-    for slot in [1, 2] {
-        bed.await_text("manager", "skep why db", &format!("db.{slot}: its standby on worker1 is up to date"));
-    }
-}
-
-#[test]
-fn commands_see_the_standbys_of_a_manager_on_the_previous_release() {
-    if let Some(why) = missing() {
-        return skip(why);
-    }
-    let Some(image) = busybox() else { return skip("needs the static busybox") };
-    let Some(old) = released::previous() else { return skip("needs the previous release in SKEP_PREVIOUS") };
-    let bed = Testbed::bare_of(old, 3, |_| Vec::new());
-    bed.form_with_defaults(1);
-    bed.load(archive(&image, "busybox:latest"));
-    let socket = format!("unix://{}", bed.host("manager").socket(&bed.playground.place).display());
-    let skep = |line: &str| {
-        Run::of(Command::new(binary()).env("DOCKER_HOST", &socket).env("DOCKER_CONFIG", bed.scratch()).args(line.split(' ')))
-    };
-    skep("node update --availability pause worker2").ok();
-    skep("protect").fails("first run skep host upgrade");
-    let options = "-l skep.volume.copies=2 --mount src=pg,dst=/d --constraint node.role==worker --stop-grace-period 1s";
-    skep(&format!("service create --quiet --name db {options} busybox sleep 9999")).ok();
-    skep("host rm --force worker1").fails("pg should have a standby, but has none");
-    skep("node update --availability active worker2").ok();
-    bed.await_text("manager", "skep why db", "its standby on worker2 is up to date");
-    skep("node update --availability pause worker2").ok();
-    skep("host rm --force worker1").fails("the standby of pg cannot take over (worker2: paused)");
-    skep("node update --availability active worker2").ok();
-    skep("node update --availability drain --wait worker1").ok();
-    let records = bed.api("manager", "GET", "/skep/v1/swarm-volumes", None).expect("the volumes");
-    assert_eq!(records[0]["NodeID"], bed.node_id("worker2"));
 }
