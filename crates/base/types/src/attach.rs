@@ -9,9 +9,6 @@ use serde::{Deserialize, Serialize};
 use crate::control::{ControlError, NodeLocalNetwork};
 use crate::{Ipv4Net, NetworkId};
 
-/// First object format with [`HeldAddress::addr6`].
-pub const OWN_IPV6_FORMAT: u32 = 19;
-
 /// Request for a container's address on an overlay network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AttachmentRequest {

@@ -376,7 +376,16 @@ impl ControlError {
     /// Returns the cause, if it is one that code handles.
     #[must_use]
     pub fn reason(&self) -> Option<Reason> {
-        self.reason.or_else(|| Reason::of_released(&self.message))
+        self.reason
+    }
+
+    /// Returns the text without the prefix of gRPC, which only Docker's clients expect.
+    #[must_use]
+    pub fn plain(&self) -> &str {
+        match self.message.strip_prefix("rpc error: ").and_then(|rest| rest.split_once(" desc = ")) {
+            Some((_, plain)) => plain,
+            None => &self.message,
+        }
     }
 }
 

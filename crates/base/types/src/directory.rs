@@ -89,8 +89,6 @@ pub enum Unfit {
     Separated,
     /// Its node does not answer, or has [`MAX_DIRECTORIES`] others.
     Node,
-    /// Its node or a manager has an earlier release.
-    EarlierRelease,
 }
 
 #[cfg(test)]

@@ -14,9 +14,6 @@ use crate::{NodeId, Time};
 /// Max images in a node's report. A report must not delay the heartbeats that share its connection: it takes about 100 KB.
 pub const MAX_REPORTED: usize = 500;
 
-/// Object format from which managers give each node the image for its platform.
-pub const PLATFORMS_FORMAT: u32 = 19;
-
 /// The IDs of the images that share a name, by architecture as images have it: `amd64`, `arm64`.
 pub type PlatformImages = BTreeMap<String, String>;
 

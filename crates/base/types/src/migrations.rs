@@ -33,15 +33,26 @@ pub struct Release {
 }
 
 /// All releases before this version, oldest first.
-pub const RELEASES: [Release; 4] = [
+pub const RELEASES: [Release; 5] = [
     Release { commit: "c32f792", version: "0.1.0", objects: 3, containers: 0, backups: None },
     Release { commit: "b285c94", version: "0.1.0", objects: 6, containers: 1, backups: None },
     Release { commit: "ef26a38", version: "0.1.0", objects: 11, containers: 1, backups: Some(1) },
     Release { commit: "549df71", version: "0.2.0", objects: 15, containers: 1, backups: Some(1) },
+    Release { commit: "7901d73e", version: "0.3.0", objects: 19, containers: 1, backups: Some(1) },
 ];
 
 /// The oldest release that works in one swarm with this version.
 pub const PREVIOUS: Release = RELEASES[RELEASES.len() - 1];
+
+/// The backup that a manager makes when it first starts after an upgrade. It is in the directory `swarm` of the data root.
+pub const UPGRADE_BACKUP: &str = "before-upgrade.backup";
+
+/// Compares a version such as `0.3.0` with that of this program. `None` if the text is not a version.
+#[must_use]
+pub fn compare_version(version: &str) -> Option<std::cmp::Ordering> {
+    let numbers = |text: &str| text.split('.').map(|part| part.parse().ok()).collect::<Option<Vec<u32>>>();
+    Some(numbers(version)?.cmp(&numbers(env!("CARGO_PKG_VERSION"))?))
+}
 
 /// Format of new records of containers.
 pub const CONTAINER_FORMAT: u8 = 1;
@@ -58,7 +69,8 @@ pub fn container(format: &mut u8, host: &mut HostConfig) {
 }
 
 impl NodeDescription {
-    /// True if a release before [`PREVIOUS`] has sent this description. It stays in the tables until the upgraded node reports again.
+    /// True if a release before [`PREVIOUS`] has sent this description. Managers refuse such a node, but a stored description stays
+    /// in the tables until the upgraded node reports again.
     #[must_use]
     pub fn is_outdated(&self) -> bool {
         // A node that is still joining has reported nothing.

@@ -119,7 +119,7 @@ pub struct Service {
     /// State of autoscaling. `None` if a user sets the number of tasks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scale: Option<Box<ScaleStatus>>,
-    /// Has no effect, but is a part of object format 15.
+    /// Has no effect. Without it, each stored service would have an unknown field, which `state::codec` keeps at a higher cost.
     #[serde(default)]
     pub returns_to_volumes: bool,
     /// Nodes with the volumes of slots that have no task, because the number of tasks was reduced. The number of entries is limited.

@@ -37,12 +37,6 @@ pub enum AgentMessage {
         /// Secrets and configs that the agent has.
         #[serde(default)]
         files: Vec<FileId>,
-        /// Always true. Without it, managers of version 0.2.0 send no [`ManagerMessage::Tunnel`].
-        #[serde(default)]
-        tunnels: bool,
-        /// Always true. Without it, managers of version 0.2.0 send no [`ManagerMessage::FileRefused`].
-        #[serde(default)]
-        refusals: bool,
         /// The agent's [`crate::edits::EDITS_FORMAT`]. Only a manager with the same one sends [`ManagerMessage::Edits`].
         #[serde(default)]
         edits: u32,
@@ -91,10 +85,7 @@ pub enum ManagerMessage {
     Welcome {
         /// Interval at which the agent must send messages.
         heartbeat: Duration,
-        /// Always true. Without it, agents of version 0.2.0 send no [`AgentMessage::Load`].
-        #[serde(default)]
-        loads: bool,
-        /// Always true. Without it, agents of version 0.2.0 send no [`AgentMessage::Images`].
+        /// Always true. Without it, agents of 0.3.0 send neither [`AgentMessage::Load`] nor [`AgentMessage::Images`].
         #[serde(default)]
         images: bool,
     },

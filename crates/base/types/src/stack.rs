@@ -11,8 +11,6 @@ use crate::image::ImagePin;
 use crate::spec::{NetworkSpec, ServiceSpec};
 use crate::{NetworkId, ServiceId, Time};
 
-/// The first object format with a table of stacks.
-pub const STACKS_FORMAT: u32 = 17;
 /// Label of a secret or config with its key in the Compose file. All versions of the object have this label.
 pub const KEY_LABEL: &str = "com.skep.stack.key";
 /// Label of a secret or config with the digest of its content.

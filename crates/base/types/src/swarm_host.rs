@@ -45,7 +45,7 @@ pub enum JobChange {
 
 /// The kind of an entry in the table of services.
 ///
-/// The stored name encodes it, because that is the only part which tasks share with their service, and which managers of 0.2.0 keep.
+/// The stored name encodes it, because that is the only part which tasks share with their service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ServiceKind<'a> {
     /// A service of users.

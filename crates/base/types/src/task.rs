@@ -111,7 +111,7 @@ impl TaskStatus {
     #[must_use]
     pub fn waits_for(&self) -> Option<Wait> {
         let error = self.err.as_deref()?;
-        (self.state == TaskState::Pending).then(|| self.wait.unwrap_or_else(|| Wait::of_released(error)))
+        (self.state == TaskState::Pending).then(|| self.wait.unwrap_or_else(|| Wait::of_text(error)))
     }
 
     /// True if the task runs and has work in progress.

@@ -15,8 +15,6 @@ use serde::{Deserialize, Serialize};
 use crate::object::{Node, NodeState};
 use crate::{Ipv4Net, NodeId, Secret};
 
-/// Object format from which nodes answer probes, and can use the tunnel for all traffic.
-pub const UNDERLAY_FORMAT: u32 = 18;
 /// Max items in each list that a node reports. They are stored with each change of the node.
 pub const MAX_REPORTED: usize = 32;
 
@@ -70,7 +68,7 @@ pub enum Nat {
 /// The meaning of a peer's silence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub enum Probing {
-    /// None: its release does not answer them.
+    /// None: it is this node, or a peer in a data plane that was stored before 0.3.0.
     #[default]
     Unsupported,
     /// It should answer.
@@ -270,11 +268,7 @@ impl Node {
             true => Nat::OneToOne,
             false => Nat::None,
         };
-        let probing = match self.state {
-            _ if self.description.form < UNDERLAY_FORMAT => Probing::Unsupported,
-            NodeState::Down => Probing::Down,
-            _ => Probing::Expected,
-        };
+        let probing = if self.state == NodeState::Down { Probing::Down } else { Probing::Expected };
         NodePath { tunnel: self.underlay.tunnel, nat, probing, blocks_containers: self.description.blocks_containers }
     }
 

@@ -26,7 +26,7 @@ pub struct VolumeCall {
 pub enum VolumeRequest {
     /// Renew the lease.
     Heartbeat,
-    /// Renew the leases of these standbys, instead of that of the call. Version 0.2.0 rejects this.
+    /// Renew the leases of these standbys, instead of that of the call.
     Heartbeats(Vec<MoveId>),
     /// Sent in place of heartbeats by a daemon that stops, and needs no more lease.
     Release,

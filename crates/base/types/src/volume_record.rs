@@ -30,8 +30,7 @@ pub struct VolumeRecord {
     pub apart: BTreeSet<ServiceId>,
 }
 
-/// The latest scheduled backup of each volume of a holder, by any service. They are not in the records, because version 0.2.0 cannot
-/// remove a record with a field that it does not know.
+/// The latest scheduled backup of each volume of a holder, by any service.
 pub type RecordedBackups = BTreeMap<String, RecordedBackup>;
 
 /// A holder of volumes that was removed from the swarm.

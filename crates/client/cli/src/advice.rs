@@ -58,10 +58,6 @@ fn next_step(message: &str) -> Option<&'static str> {
     if lower.contains("`skep ") || lower.contains("'skep ") || lower.contains("\"skep ") || lower.contains("'docker ") {
         return None;
     }
-    // An outdated leader looks like a lost one, but a new cluster would split the swarm.
-    if message.contains(&skep_types::migrations::outdated_notice()) {
-        return None;
-    }
     NEXT_STEPS.iter().find(|(part, _)| lower.contains(&part.to_lowercase())).map(|(_, step)| *step)
 }
 
@@ -230,10 +226,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn outdated_leader_is_no_reason_for_a_new_cluster() {
+    fn lost_leader_leads_to_a_new_cluster() {
         let lost = "The swarm does not have a leader.";
         assert!(next_step(lost).is_some_and(|step| step.contains("--force-new-cluster")));
-        assert_eq!(next_step(&format!("{lost}\nmanager a {}", skep_types::migrations::outdated_notice())), None);
     }
 
     #[test]

@@ -394,7 +394,7 @@ impl Client {
         let reason = body
             .get_mut("reason")
             .and_then(|reason| serde_json::from_value(reason.take()).ok())
-            .or_else(|| Reason::of_released(&message));
+            .or_else(|| Reason::of_docker(&message));
         Err(ClientError::Refused { status, message: self.own_commands(&message), reason })
     }
 

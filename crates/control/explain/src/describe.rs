@@ -19,7 +19,7 @@ use crate::{
 const MAX_ERRORS: usize = 5;
 
 fn wait_of(task: &Value) -> Wait {
-    serde_json::from_value(task["WaitsFor"].clone()).unwrap_or_else(|_| Wait::of_released(text(task, "/Status/Err")))
+    serde_json::from_value(task["WaitsFor"].clone()).unwrap_or_else(|_| Wait::of_text(text(task, "/Status/Err")))
 }
 
 /// Describes the current state of a task.

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 use skep_own_api::forecast::{Forecast, TaskEffect};
 use skep_own_api::swarm::{LossProblem, NodeLoss};
-use skep_types::migrations::is_outdated_version;
 
 use crate::{Names, slot_volumes, standby, text};
 
@@ -119,7 +118,6 @@ fn quorum(node: &Value, nodes: &[Value]) -> Option<LossProblem> {
             && text(node, "/Status/State") == "ready"
             && text(node, "/Spec/Availability") == "active"
             && !is_behind_router(node)
-            && !is_outdated_version(text(node, "/Description/Engine/EngineVersion"))
     };
     let missing = SAFE_MANAGERS.saturating_sub(managers);
     let spare: Vec<&str> = nodes.iter().filter(is_spare).map(|n| text(n, "/Description/Hostname")).take(missing).collect();
@@ -328,10 +326,7 @@ mod tests {
         let (up, down) = ("reachable", "unreachable");
         let manager = |name: &str| node(name, "manager", up);
         let worker = |name: &str| node(name, "worker", "");
-        let mut outdated = worker("b");
-        outdated["Description"]["Engine"] = json!({"EngineVersion": "0.1.0"});
         for (nodes, expected) in [
-            (vec![manager("a"), outdated, worker("c"), worker("d")], "it is the only manager → skep node promote c d"),
             (vec![manager("a")], "it is the only manager → skep swarm join-token manager"),
             (vec![manager("a"), worker("b"), worker("c"), worker("d")], "it is the only manager → skep node promote b c"),
             (

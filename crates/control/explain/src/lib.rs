@@ -17,7 +17,6 @@ mod scale;
 mod schedule;
 pub mod stack;
 mod standby;
-mod takeovers;
 pub mod upgrade;
 mod volume_warnings;
 mod volumes;
@@ -36,7 +35,6 @@ pub use problems::{all_clear, has_no_replicas, problems, troubled, without_files
 pub use scale::scale_changes;
 pub use schedule::{is_idle, is_paused, next_run, requested_run};
 pub use standby::{volumes_with_standby, without_standby};
-pub use takeovers::standbys_of;
 pub use volume_warnings::{used_volumes, volume_warnings};
 pub use volumes::{
     awaited_volumes, blocked_standby, has_own_volume, idle_volumes, left_volumes, local_volumes, slot_volumes, tied_volumes,

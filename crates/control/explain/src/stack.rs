@@ -2,7 +2,6 @@
 
 use skep_options::{SCALE_MAX, SCALE_MIN};
 use skep_types::directory::Unfit;
-use skep_types::migrations::PREVIOUS;
 use skep_types::stack::SHARED_PATHS_LABEL;
 use skep_types::stack_plan::{Interruption, NodeFiles, Notice, Obstacle, PlacementCause, Protection, Question, ServiceAction};
 
@@ -142,7 +141,6 @@ fn unfit(cause: Unfit) -> &'static str {
         Unfit::HasVolume => "it contains the directory of another volume",
         Unfit::Separated => "the volumes of its services are on another node. Deploy again when they have moved",
         Unfit::Node => "its node does not answer, or has too many such directories",
-        Unfit::EarlierRelease => "its node or a manager has an earlier release: finish the upgrade",
     }
 }
 
@@ -182,7 +180,6 @@ pub fn obstacle(obstacle: &Obstacle) -> String {
                 cause.as_deref().unwrap_or("the node is not ready")
             )
         }
-        Obstacle::AddressIgnored => format!("managers of {} ignore ipv4_address: finish the upgrade", PREVIOUS.version),
     }
 }
 

@@ -63,7 +63,7 @@ pub(crate) fn closed_state(node: &Value) -> Option<&'static str> {
 }
 
 /// Returns what the node of a standby lacks for the task. During a takeover or a move, the task itself may have taken the room.
-pub(crate) fn lack(service: &Value, standby: &Value, host: &Value) -> Option<String> {
+fn lack(service: &Value, standby: &Value, host: &Value) -> Option<String> {
     let is_moving = !matches!(text(service, "/VolumeMove/Step"), "" | "done" | "cancelled");
     if is_moving || matches!(text(standby, "/State"), "taking-over" | "installing") {
         return None;

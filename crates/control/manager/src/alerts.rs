@@ -105,8 +105,6 @@ impl Shared {
         let full = ingress::full_network(store);
         let mut notices: BTreeMap<NodeId, String> =
             store.nodes().filter_map(|node| Some((node.id, format!("has {}", ingress::message(node, full?)?)))).collect();
-        let outdated = store.nodes().filter(|node| node.description.is_outdated());
-        notices.extend(outdated.map(|node| (node.id, skep_types::migrations::outdated_notice())));
         let members = self.raft.members();
         let lost = members.iter().filter(|member| !member.reachable);
         let lost = lost.filter_map(|member| member.peer.node_id.parse().ok());

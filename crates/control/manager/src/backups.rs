@@ -214,9 +214,6 @@ fn order(store: &Store, service: &Service, names: &[String], attempt: BackupAtte
         return Err(BackupResult::Failed("its node was lost during the backup".to_owned()));
     };
     let host = &node.description.hostname;
-    if node.description.is_outdated() {
-        return Err(BackupResult::Failed(format!("{host} {}", skep_types::migrations::outdated_notice())));
-    }
     let settings = store.options(service.id).backup().cloned();
     let settings = settings.ok_or_else(|| BackupResult::Impossible("the service has no scheduled backups".to_owned()))?;
     let access = backup_access(store, &settings).map_err(BackupResult::Impossible)?;

@@ -32,7 +32,6 @@ mod manager;
 mod moving;
 mod objects;
 mod observer;
-mod outdated;
 mod pace;
 mod packing;
 mod page_access;
@@ -76,7 +75,7 @@ pub use links::{Links, TlsLinks, VolumeClient, VolumeOrders, raft_error};
 pub use manager::{Bootstrap, Manager, ManagerConfig};
 pub use observer::Observer;
 pub use recovery::{SwarmBackups, SwarmTarget};
-pub use repair::{Restored, check_log, force_single};
+pub use repair::{Restored, check_log, force_single, stored_tables};
 /// Storage of a manager's log, and the keys that encrypt it.
 pub use skep_raft::{DirStorage, KeyId, KeyRing, LogKey, Storage, Turns};
 pub use tables::{TableUpdate, Tables, Watcher};

@@ -374,12 +374,11 @@ impl Manager {
     /// See [`Manager::call`].
     #[boxed]
     pub async fn call_for(&self, client: &str, request: ControlRequest) -> Result<ControlResponse, ControlError> {
-        let explain = |error| crate::outdated::explain(&self.shared.store(), self.shared.config.node, error);
-        if let Some(response) = reads::answer(&self.shared, &request).await.map_err(explain)? {
+        if let Some(response) = reads::answer(&self.shared, &request).await? {
             return Ok(response);
         }
         let call = crate::client::call(request, client, &self.shared.hostname());
-        match self.shared.call(call).await.map_err(explain)? {
+        match self.shared.call(call).await? {
             ControlAnswer::Response(r) => Ok(*r),
             ControlAnswer::Error(e) => Err(e),
             _ => Err(rpc(Code::Internal, "unexpected answer from the leader")),

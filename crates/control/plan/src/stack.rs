@@ -24,12 +24,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use skep_state::Store;
-use skep_types::migrations::PREVIOUS;
 use skep_types::object::{Service, TaskState};
-use skep_types::spec::{NetworkAttachmentSpec, RestartCondition};
+use skep_types::spec::RestartCondition;
 use skep_types::stack::{STOPPED_LABEL, Stack};
 use skep_types::stack_plan::{
-    Notice, Obstacle, Question, ServiceAction, ServicePlan, StackGoal, StackPlan, StackService, StackSpec, TaskEffects,
+    Notice, Question, ServiceAction, ServicePlan, StackGoal, StackPlan, StackService, StackSpec, TaskEffects,
 };
 
 pub use self::backups::{NewVolumes, new_volumes};
@@ -64,7 +63,6 @@ pub fn plan(
                 };
                 let others: Vec<_> = store.services_of_stack(name).filter(stays).collect();
                 heirs = protection::plan_beside(store, &mut services, &others, &mut plan);
-                plan.obstacles.extend(ignored_address(store, &spec.services));
             }
             services.truncate(spec.services.len());
             if !plan.unknown_paths.is_empty() || !plan.obstacles.is_empty() {
@@ -108,14 +106,6 @@ pub fn plan(
 /// Gives the services of a stack the labels of this swarm's settings, in the place of those of another swarm.
 pub(crate) fn protect_again(store: &Store, services: &mut [StackService]) {
     protection::plan(store, services, &|spec| protection::is_of_up(store, spec), &mut StackPlan::default());
-}
-
-/// Returns the first service with a fixed address, if a manager would ignore that.
-fn ignored_address(store: &Store, services: &[StackService]) -> Option<(String, Obstacle)> {
-    let has_address = |network: &NetworkAttachmentSpec| network.driver_opts.contains_key(NetworkAttachmentSpec::ADDRESS);
-    let service = services.iter().find(|service| service.spec.task.networks.iter().any(has_address))?;
-    let is_ignored = store.managers().any(|node| node.description.form == PREVIOUS.objects);
-    is_ignored.then(|| (service.spec.name.clone(), Obstacle::AddressIgnored))
 }
 
 /// True for a migration that has not ended, for example after a cancelled deploy. Without it, its data would stay half changed.

@@ -122,7 +122,7 @@ fn is_leaving(store: &Store, standby: &Standby, primary: &Node) -> bool {
     let must_leave = |user: &User| is_excluded(user) || is_stranded(user);
     let has_begun = matches!(standby.step, StandbyStep::TakingOver | StandbyStep::Installing);
     let follows_drain = is_drained && (has_begun || left_behind(store, standby).is_none());
-    !primary.description.is_outdated() && (follows_drain || (ties.fit(node) && ties.users.iter().any(must_leave)))
+    follows_drain || (ties.fit(node) && ties.users.iter().any(must_leave))
 }
 
 /// Returns the reports that stand for those of a node that is ready, but has not answered its orders for some time.
@@ -336,7 +336,7 @@ fn begin(store: &Store, service: &Service, slot: u64, now: Time, ids: &mut dyn F
     let runs =
         |task: &&Arc<Task>| task.status.state == TaskState::Running && is_current(task) && !volume::is_displaced(store, task);
     let task = desired_task(store, service, slot).filter(runs)?;
-    let primary = store.node(task.node?).filter(|node| node.state == NodeState::Ready && !node.description.is_outdated())?.id;
+    let primary = store.node(task.node?).filter(|node| node.state == NodeState::Ready)?.id;
     if shared(store, service, slot).is_some() {
         return None;
     }

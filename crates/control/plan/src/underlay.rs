@@ -13,7 +13,7 @@ use skep_options::encryption::Encryption;
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::object::{Cluster, Node, NodeState};
 use skep_types::spec::Role;
-use skep_types::underlay::{Nat, NodeUnderlay, SwarmTunnel, TunnelStage, UNDERLAY_FORMAT, is_public, tunnel_subnet};
+use skep_types::underlay::{Nat, NodeUnderlay, SwarmTunnel, TunnelStage, is_public, tunnel_subnet};
 use skep_types::{NodeId, Time};
 
 pub use self::messages::problem;
@@ -32,7 +32,7 @@ pub fn decide(store: &Store, now: Time) -> Transaction {
     let mut addresses = Addresses::new(store, cluster);
     for node in store.nodes() {
         let underlay = NodeUnderlay {
-            tunnel: node.underlay.tunnel.or_else(|| addresses.as_mut()?.next_for(node)),
+            tunnel: node.underlay.tunnel.or_else(|| addresses.as_mut()?.0.next()),
             is_behind_router: is_behind_router(store, node, cluster.tunnel.stage),
             is_cut_off: is_cut_off(store, node),
             ..node.underlay
@@ -69,14 +69,6 @@ impl Addresses {
         let all = (1..!subnet.mask()).filter_map(move |number| subnet.nth(number));
         Some(Self(Box::new(all.filter(move |addr| !used.contains(addr)))))
     }
-
-    fn next_for(&mut self, node: &Node) -> Option<Ipv4Addr> {
-        if can_use_tunnel(node) { self.0.next() } else { None }
-    }
-}
-
-fn can_use_tunnel(node: &Node) -> bool {
-    node.description.form >= UNDERLAY_FORMAT
 }
 
 /// True for a worker that only makes outgoing connections. A session from a foreign address is no proof, because it may come through a
@@ -126,13 +118,11 @@ fn tunnel(store: &Store, cluster: &Cluster) -> SwarmTunnel {
     use TunnelStage::{Off, Prepared, Required, Used};
     let is_needed = is_needed(store, cluster);
     let stage = cluster.tunnel.stage;
-    let is_applied = || active(store).all(|node| !can_use_tunnel(node) || node.description.reach.stage == stage);
-    // A node that is down would be cut off when it returns.
-    let is_supported = || store.nodes().all(|node| can_use_tunnel(node) || node.addr.is_none() || node.has_left());
+    let is_applied = || active(store).all(|node| node.description.reach.stage == stage);
     let is_prepared = |node: &Node| node.underlay.tunnel.is_some() && node.description.reach.is_prepared;
     let next = match (stage, is_needed) {
-        (Off, true) if is_supported() => Prepared,
-        (Prepared, true) if is_supported() && is_applied() && active(store).all(is_prepared) => Used,
+        (Off, true) => Prepared,
+        (Prepared, true) if is_applied() && active(store).all(is_prepared) => Used,
         (Used, true) if is_applied() => Required,
         (Required, false) => Used,
         (Used, false) if is_applied() => Prepared,

@@ -127,7 +127,7 @@ pub struct Transaction {
     /// Deploys to write or to delete, by the name of their stack.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deploys: Vec<(String, Option<Arc<Deploy>>)>,
-    /// Stacks to write. They are no [`Op`], so that release 0.2.0 can skip them after a downgrade.
+    /// Stacks to write.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stacks: Vec<Arc<StoredStack>>,
 }

@@ -27,8 +27,6 @@ fn hello(node: &Node) -> AgentMessage {
         known: Vec::new(),
         plane: 0,
         files: Vec::new(),
-        tunnels: true,
-        refusals: true,
         edits: 0,
     }
 }

@@ -20,7 +20,7 @@
 //! connection, never for the executor, the disk or a lock that is held during system calls.
 
 use std::convert::Infallible;
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -96,7 +96,6 @@ struct AcceptedSession {
     heartbeat: Duration,
     /// Pace for which the connection was opened. Its pings cannot change later.
     pace: Pace,
-    takes_reports: bool,
     tx: mpsc::Sender<AgentMessage>,
     stream: SessionStream,
 }
@@ -200,8 +199,6 @@ async fn hello(inner: &Arc<AgentState>, worker: &Worker) -> Hello {
         known: worker.known(),
         plane: worker.plane.digest(),
         files: worker.stored.ids(),
-        tunnels: true,
-        refusals: true,
         edits: EDITS_FORMAT,
     };
     Hello { description, message }
@@ -217,8 +214,8 @@ async fn open(inner: &Arc<AgentState>, addr: String, hello: Hello) -> Result<Acc
     let pace = inner.pace();
     let mut stream = inner.config.uplink.session(&addr, rx, pace.period()).await.map_err(lost)?;
     match next(&mut stream).await? {
-        ManagerMessage::Welcome { heartbeat, images: takes_reports, .. } => {
-            Ok(AcceptedSession { addr, description: hello.description, heartbeat, pace, takes_reports, tx, stream })
+        ManagerMessage::Welcome { heartbeat, .. } => {
+            Ok(AcceptedSession { addr, description: hello.description, heartbeat, pace, tx, stream })
         }
         ManagerMessage::Redirect { leader } => {
             // The leader may be a manager that this agent does not know yet.
@@ -239,12 +236,6 @@ async fn open(inner: &Arc<AgentState>, addr: String, hello: Hello) -> Result<Acc
     }
 }
 
-/// Logs that a manager is outdated. It does so only once, because each of its heartbeats shows that.
-fn warn_outdated(addr: &str) {
-    static WARNED: Once = Once::new();
-    WARNED.call_once(|| tracing::warn!("agent: the manager at {addr} {}", skep_types::migrations::outdated_notice()));
-}
-
 /// An open session: its connection and the state that belongs to it.
 struct ManagerSession<'a> {
     inner: &'a Arc<AgentState>,
@@ -253,10 +244,6 @@ struct ManagerSession<'a> {
     heartbeat: Duration,
     /// Pace for which the connection was opened.
     pace: Pace,
-    /// The manager has sent its advice. Only an outdated one sends a heartbeat first.
-    has_advice: bool,
-    /// The manager can read reports of loads and images. The first releases would end the session, and start its tasks a second time.
-    takes_reports: bool,
     tx: mpsc::Sender<AgentMessage>,
     stream: SessionStream,
     /// Time of the last message from the manager.
@@ -273,15 +260,13 @@ struct ManagerSession<'a> {
 
 impl<'a> ManagerSession<'a> {
     fn new(inner: &'a Arc<AgentState>, worker: &'a mut Worker, open: AcceptedSession) -> Self {
-        let AcceptedSession { addr, description, heartbeat, pace, takes_reports, tx, stream } = open;
+        let AcceptedSession { addr, description, heartbeat, pace, tx, stream } = open;
         Self {
             inner,
             worker,
             addr,
             heartbeat: if heartbeat.is_zero() { HEARTBEAT } else { heartbeat },
             pace,
-            has_advice: false,
-            takes_reports,
             tx,
             stream,
             last_message: Instant::now(),
@@ -409,9 +394,6 @@ impl<'a> ManagerSession<'a> {
 
     /// Sends a message. The session ends if the manager does not read its messages.
     fn send(&self, message: AgentMessage) -> Result<(), EndReason> {
-        if !self.takes_reports && matches!(message, AgentMessage::Load(_) | AgentMessage::Images(_)) {
-            return Ok(());
-        }
         self.tx.try_send(message).map_err(|_| EndReason::Lost(format!("{} does not read messages", self.addr)))
     }
 
@@ -430,7 +412,6 @@ impl<'a> ManagerSession<'a> {
     }
 
     fn follow_advice(&mut self, advice: Arc<SessionAdvice>) {
-        self.has_advice = true;
         self.heartbeat = advice.pace.period();
         self.inner.advice.send_replace(advice);
     }
@@ -535,7 +516,6 @@ impl<'a> ManagerSession<'a> {
             }
             ManagerMessage::Roots { pem } => inner.emit(AgentEvent::Roots(pem)),
             ManagerMessage::RenewCertificate => inner.emit(AgentEvent::Renew),
-            ManagerMessage::Heartbeat if !self.has_advice => warn_outdated(&self.addr),
             ManagerMessage::Welcome { .. } | ManagerMessage::Duplicate(_) | ManagerMessage::Heartbeat => {}
         }
         Ok(())

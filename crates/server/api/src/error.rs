@@ -5,7 +5,6 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
 use skep_types::control::{Code, ControlError};
-use skep_types::reason::Reason;
 
 /// Max size in bytes of a text with which the framework rejects a request. The texts have one line.
 const MAX_REJECTION: usize = 64 << 10;
@@ -112,8 +111,7 @@ impl IntoResponse for ApiError {
             tracing::warn!(message = %self.0.message, code = ?self.0.code, "request failed");
         }
         let mut body = json!({"message": for_client(&self.0.message)});
-        // Docker answers unknown calls with exactly this body.
-        if let Some(reason) = self.0.reason().filter(|reason| *reason != Reason::NoSuchCall) {
+        if let Some(reason) = self.0.reason() {
             body["reason"] = json!(reason);
         }
         (status, Json(body)).into_response()

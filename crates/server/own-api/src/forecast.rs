@@ -68,7 +68,6 @@ pub struct Forecast {
     pub idle: Vec<TaskEffect>,
     /// For a drain: the standbys of the node's volumes, on the node `To`. One with `FailsOver` takes over at once, one with a `Reason` does
     /// not, and the others must catch up first. Until then, their tasks wait. `To` is missing for a volume that lacks its standby.
-    /// Version 0.2.0 does not send this field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub standbys: Option<Vec<TaskEffect>>,
 }

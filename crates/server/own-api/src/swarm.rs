@@ -28,7 +28,7 @@ pub struct Status {
     pub snapshot: Snapshot,
     /// Size of the log.
     pub log_bytes: u64,
-    /// Encryption of all traffic between nodes. Older daemons do not report it.
+    /// Encryption of all traffic between nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub encryption: Option<Encryption>,
     /// All managers.

@@ -65,7 +65,7 @@ impl SwarmHost {
 
     /// Returns the API for the containers of a node.
     pub(crate) async fn seen_from(&self, node: skep_types::NodeId, link: &Link, app: &ApiState) -> ApiState {
-        // Nodes of 0.2.0 do not have the call. Their containers see the gateway of this manager.
+        // If the tunnel is broken, no container uses this view.
         let client_gateway = link.call::<Option<Ipv4Addr>>(Call::Gateway).await.ok().flatten();
         let view = Arc::new(Self { client_gateway, client_node: Some(node), ..self.clone() });
         ApiState { containers: view.clone(), networks: view, ..app.clone() }

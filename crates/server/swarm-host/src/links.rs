@@ -71,9 +71,9 @@ impl Link {
     }
 }
 
-/// True if a node answers calls. An outdated one is `Ready`, but gets no requests for tunnels.
+/// True if a node answers calls.
 pub(crate) fn is_ready(store: &Store, node: NodeId) -> bool {
-    store.node(node).is_some_and(|node| node.state == NodeState::Ready && !node.description.is_outdated())
+    store.node(node).is_some_and(|node| node.state == NodeState::Ready)
 }
 
 impl SwarmHost {
@@ -86,8 +86,7 @@ impl SwarmHost {
             }
             let link = Arc::new(Link { channel: Channel::connect(self.tunnel(node).await?).await?, list: Default::default() });
             if let Some(own) = self.node.id() {
-                // A node of 0.2.0 rejects the call, and has one socket for all managers. If the tunnel is broken, the next call fails.
-                let _ = link.call::<()>(Call::Introduce(own)).await;
+                link.call::<()>(Call::Introduce(own)).await?;
             }
             tokio::spawn(Arc::clone(&self.events).follow_node(node, Arc::clone(&link)));
             tokio::spawn(self.clone().resume(node, Arc::clone(&link)));

@@ -10,7 +10,6 @@ use skep_state::Store;
 use skep_types::NodeId;
 use skep_types::control::{Code, ControlError};
 use skep_types::spec::{PortConfig, Protocol};
-use skep_types::underlay::UNDERLAY_FORMAT;
 
 use crate::SwarmHost;
 use crate::links::is_ready;
@@ -95,9 +94,7 @@ impl SwarmHost {
         if ports.is_empty() || self.allowed.has_host_network() {
             return Ok(busy);
         }
-        // Nodes of 0.2.0 do not have the call.
-        let able = store.nodes().filter(|node| is_ready(&store, node.id) && node.description.form >= UNDERLAY_FORMAT);
-        let mut nodes: Vec<NodeId> = able.map(|node| node.id).collect();
+        let mut nodes: Vec<NodeId> = store.nodes().map(|node| node.id).filter(|id| is_ready(&store, *id)).collect();
         nodes.sort_by_key(|id| store.node(*id).is_none_or(|node| node.manager.is_none()));
         nodes.truncate(MAX_NODES);
         let ask = async |node: &NodeId| self.link(*node).await?.call::<Listeners>(Call::Listeners).await;

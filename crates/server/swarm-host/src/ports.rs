@@ -165,7 +165,7 @@ impl SwarmHost {
         let task = job.task.id;
         let elsewhere = async |node: Option<NodeId>| {
             if let Some(node) = node.filter(|node| Some(*node) != self.node.id()) {
-                // A node of 0.2.0 rejects the call. A lost one makes the start fail, or has no client any more.
+                // A lost node makes the start fail, or has no client any more.
                 let _ = async { self.link(node).await?.call::<()>(Call::Routed(task)).await }.await;
             }
         };

@@ -23,9 +23,6 @@ use crate::mounts::{DOCKER_SOCKET, host_paths, replace_paths};
 use crate::protocol::Call;
 use crate::streams;
 
-/// Name of the socket of managers that do not introduce themselves. The others are named by the ID of their manager.
-const SHARED: &str = "sock";
-
 /// The way to a manager.
 #[derive(Clone)]
 struct Route {
@@ -117,8 +114,8 @@ impl ForwardedSockets {
     /// Replaces the Docker socket in the mounts of a new container, which the manager of `queue` creates.
     pub(crate) fn mount(&self, host: &mut HostConfig, queue: &SocketQueue) -> Result<()> {
         if host_paths(host).contains(&DOCKER_SOCKET) {
-            let name = lock(&queue.route).manager.map_or_else(|| SHARED.to_owned(), |manager| manager.to_string());
-            let path = self.directory.join(name);
+            let unknown = || ControlError::new(Code::Unavailable, "mount the Docker socket: the manager has left the swarm");
+            let path = self.directory.join(lock(&queue.route).manager.ok_or_else(unknown)?.to_string());
             self.listen(&path)?;
             replace_paths(host, |path| path == DOCKER_SOCKET, &path.display().to_string());
         }

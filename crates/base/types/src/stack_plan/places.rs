@@ -115,6 +115,4 @@ pub enum Obstacle {
         /// The failure of the request. `None` if the node is not ready.
         cause: Option<String>,
     },
-    /// Managers of the previous release would ignore its fixed address.
-    AddressIgnored,
 }

@@ -17,6 +17,7 @@ use super::swarm::pem;
 use crate::app::{App, Failure};
 use crate::client::ClientError;
 use crate::grammar::{Arity, Command, Matches};
+use crate::options::read_text;
 use crate::output::table::columns;
 use crate::output::{print, time::now};
 
@@ -99,7 +100,7 @@ async fn call<T: DeserializeOwned>(app: &App, change: Option<&EntrySettings>) ->
     };
     response.map_err(|e| match e {
         ClientError::Refused { status: 404, .. } => {
-            Failure::new("this daemon does not support host names of services: update Skep on its host")
+            Failure::new("this daemon does not support host names of services: use a manager with Skep")
         }
         e => e.into(),
     })
@@ -107,14 +108,13 @@ async fn call<T: DeserializeOwned>(app: &App, change: Option<&EntrySettings>) ->
 
 /// Reads the key for external account binding. It is no argument, because all users of a host can read those.
 fn read_key(path: &str) -> Result<String, Failure> {
-    let mut text = String::new();
     let read = match path {
-        "-" => std::io::stdin().take(MAX_KEY_FILE).read_to_string(&mut text),
-        _ => File::open(path).and_then(|file| file.take(MAX_KEY_FILE).read_to_string(&mut text)),
+        "-" => read_text(std::io::stdin().take(MAX_KEY_FILE)),
+        _ => File::open(path).and_then(|file| read_text(file.take(MAX_KEY_FILE))),
     };
     // The error does not repeat the path: it may be the key, given by mistake.
-    read.map_err(|e| Failure::new(format!("read the file of --eab-key-file: {e}")))?;
-    Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
+    let text = read.map_err(|e| Failure::new(format!("read the file of --eab-key-file: {e}")))?;
+    Ok(text.trim().to_owned())
 }
 
 /// Returns the request for the flags that were given.

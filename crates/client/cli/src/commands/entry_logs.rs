@@ -43,7 +43,7 @@ pub(super) async fn logs(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let path = query("/skep/v1/entry/logs", &[("host", host), ("follow", follow), ("tail", matches.text_or_empty("tail"))]);
     let mut stream = app.unversioned().open("GET", &path, &[]).await.map_err(|e| match e {
         ClientError::Refused { status: 404, .. } => {
-            Failure::new("this daemon does not support logs of requests: update Skep on its host")
+            Failure::new("this daemon does not support logs of requests: use a manager with Skep")
         }
         e => e.into(),
     })?;

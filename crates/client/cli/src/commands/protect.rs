@@ -59,7 +59,7 @@ async fn protect(app: &App, matches: &Matches) -> Result<u8, Failure> {
     }
     check_manager(app).await?;
     if optional(app.unversioned().call("GET", "/skep/v1/recovery", None).await)?.is_none() {
-        return Err(Failure::new("protect the swarm: this manager needs Skep 0.3.0 or newer: first run skep host upgrade"));
+        return Err(Failure::new("protect the swarm: this manager does not support protection: use a manager with Skep"));
     }
     let labels = app.client().await?.call("GET", "/swarm", None).await?["Spec"]["Labels"].take();
     let mut to = text(&labels[TO]).to_owned();

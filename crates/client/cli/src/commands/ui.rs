@@ -18,7 +18,7 @@ use tokio::net::TcpListener;
 #[cfg(not(target_os = "linux"))]
 use self::desktop as browser;
 use crate::app::{App, Failure};
-use crate::client::{Client, ClientError};
+use crate::client::Client;
 use crate::grammar::{Arity, Command, Matches};
 use crate::log;
 use crate::output::{note, print};
@@ -63,13 +63,8 @@ async fn check(client: &Client) -> Result<(), Failure> {
             client.host()
         )));
     }
-    match client.open("GET", "/skep/v1/watch/all", &[]).await {
-        Err(ClientError::Refused { status: 404, .. }) => {
-            Err(Failure::new(format!("the daemon at {} is older than the web page: update Skep on its host", client.host())))
-        }
-        Err(e) => Err(e.into()),
-        Ok(_) => Ok(()),
-    }
+    client.open("GET", "/skep/v1/watch/all", &[]).await?;
+    Ok(())
 }
 
 async fn listen(port: Option<u16>) -> Result<(TcpListener, u16), Failure> {

@@ -5,11 +5,11 @@ use std::net::Ipv4Addr;
 use skep_plan::underlay::is_on_link;
 use skep_state::Store;
 use skep_types::Secret;
-use skep_types::control::{Code, ControlError};
+use skep_types::control::ControlError;
 use skep_types::object::Cluster;
-use skep_types::underlay::{UNDERLAY_FORMAT, WayIn};
+use skep_types::underlay::WayIn;
 
-use crate::error::{invalid, rpc};
+use crate::error::invalid;
 
 /// Returns the new settings. `None` keeps a value, and an empty text removes it.
 pub(super) fn change(
@@ -18,12 +18,6 @@ pub(super) fn change(
     floating: Option<&str>,
     hook: Option<&Secret>,
 ) -> Result<WayIn, ControlError> {
-    let adds = floating.is_some_and(|text| !text.is_empty()) || hook.is_some_and(|url| !url.is_empty());
-    // An older leader would lose the settings.
-    if let Some(old) = store.managers().find(|node| adds && node.description.form < UNDERLAY_FORMAT) {
-        let text = format!("the manager {} has a release without this setting: upgrade it first", store.node_name(old.id));
-        return Err(rpc(Code::FailedPrecondition, text));
-    }
     let mut way_in = WayIn::clone(&cluster.way_in);
     if let Some(text) = floating.map(str::trim) {
         way_in.floating = if text.is_empty() { None } else { Some(read_floating(store, text)?) };

@@ -60,7 +60,7 @@ fn job_spec(store: &Store, requested: &ServiceSpec, dice: [u8; 4]) -> Result<Ser
             .unwrap_or_default(),
         name => free_name(store, name, None)?,
     };
-    // After a downgrade, the leader removes the task of such a job, and never starts the image as an ordinary task.
+    // Without completions, the planner never creates an ordinary task from the image.
     spec.mode = ServiceMode::ReplicatedJob { max_concurrent: 1, total_completions: 0 };
     // The job needs no virtual address.
     spec.endpoint.mode = EndpointMode::Dnsrr;

@@ -183,8 +183,6 @@ fn check_certificate(store: &Store, secret: &str, names: &[HostPath]) -> Result<
 fn node_error(node: &Node) -> String {
     if node.state != NodeState::Ready {
         "it does not answer: remove its address from DNS if it stays away".to_owned()
-    } else if node.description.is_outdated() {
-        format!("it {}", skep_types::migrations::outdated_notice())
     } else {
         node.description.entry_error.clone()
     }

@@ -14,7 +14,6 @@ use skep_types::{NodeId, ServiceId, TaskId, Time};
 use skep_wire::NodeHealth;
 
 use crate::ingress;
-use crate::outdated;
 use crate::shared::Shared;
 
 /// Time within which a promoted node usually joins the managers.
@@ -52,8 +51,8 @@ fn node_view(store: &Store, n: &Arc<Node>, health: &NodeHealth, full: Option<&Ar
         Arc::make_mut(&mut node).state = NodeState::Unknown;
     }
     if node.state == NodeState::Ready
-        && let Some(message) = outdated::message(n)
-            .or_else(|| ingress::message(n, full?))
+        && let Some(message) = full
+            .and_then(|full| ingress::message(n, full))
             .or_else(|| own_problems(n))
             .or_else(|| skep_plan::underlay::problem(store, n))
             .or_else(|| unjoined(n, now))

@@ -166,11 +166,6 @@ async fn begin(shared: &Shared, volume: &str, (from, to): (&str, &str), changes:
         };
         return Err(refused(format!("{name} has the files of {volume} and is {state}: {next}")));
     }
-    for node in [&source, &target] {
-        if node.description.is_outdated() {
-            return Err(refused(format!("{} {}", node.description.hostname, skep_types::migrations::outdated_notice())));
-        }
-    }
     await_previous(shared, &[found.service.id], volume).await;
     // Not in `find`, which must succeed to store the reason for the refusal of an automatic move.
     if let Some(lack) = skep_plan::lack_of_room(&shared.store(), &found.users, &target) {
@@ -399,7 +394,10 @@ fn check(
     let mut sum = Some(0u64);
     for name in &found.volumes {
         let service = &found.service.spec.name;
-        let missing = || refused(format!("{from} has no volume {name}: skep why {service} names the next step"));
+        let missing = || {
+            refused(format!("{from} has no volume {name}: skep why {service} names the next step"))
+                .because(Reason::VolumeMissing)
+        };
         let volume = get(here, name).ok_or_else(missing)?;
         if !volume.is_plain {
             let text = format!("the options of {name} place its files elsewhere on {from}: copy them, then use a constraint");

@@ -51,7 +51,6 @@ pub(crate) async fn update(
                 );
                 return Err(rpc(Code::FailedPrecondition, text).into());
             }
-            crate::outdated::check_update(store, &old, spec)?;
             let mut n = (*old).clone();
             n.spec = spec.clone();
             if spec.role == Role::Worker {

@@ -78,7 +78,7 @@ fn default_node(store: &Store, request: &BackupRequest, home: Option<NodeId>, ti
     let rank = |node: &&Arc<Node>| {
         let is_unsuitable = |repin| home.is_some_and(|from| restore::unsuitable(store, ties, (from, node.id), repin).is_some());
         let is_full = skep_plan::lack_of_room(store, &ties.users, node).is_some();
-        (node.description.is_outdated(), is_unsuitable(request.repin), is_unsuitable(true), is_full)
+        (is_unsuitable(request.repin), is_unsuitable(true), is_full)
     };
     ranked.filter(is_ready).min_by_key(rank).cloned().ok_or_else(|| refused("no node is ready".to_owned()))
 }
@@ -116,9 +116,6 @@ impl Job {
         let host = &node.description.hostname;
         if node.state != NodeState::Ready {
             return Err(refused(format!("{host} is {}: choose another node with --node", node.state.as_str())));
-        }
-        if node.description.is_outdated() {
-            return Err(refused(format!("{host} {}", skep_types::migrations::outdated_notice())));
         }
         let mut volumes = vec![volume.clone()];
         let is_for_all = matches!(request.goal, BackupGoal::Read(Reading::Choose, _) | BackupGoal::Restore(_));

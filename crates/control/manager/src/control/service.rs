@@ -7,7 +7,7 @@ use skep_plan::heirs::Heirs;
 use skep_plan::{allocate, endpoints_compatible, next_revision};
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
-use skep_types::image::{ImagePin, PLATFORMS_FORMAT};
+use skep_types::image::ImagePin;
 use skep_types::object::{JobStatus, Service, UpdateState, UpdateStatus, Version};
 use skep_types::reference::is_same_image;
 use skep_types::spec::{PortConfig, Protocol, PublishMode, ServiceMode, ServiceSpec, TaskSpec};
@@ -16,7 +16,6 @@ use tokio::sync::MutexGuard;
 
 use super::{expiry, history, lookup, options, traefik, userns, validate};
 use crate::error::{WriteError, rpc};
-use crate::outdated;
 use crate::shared::Shared;
 use crate::zones::TimeZones;
 
@@ -105,7 +104,6 @@ pub(crate) fn add(
     let (spec, mut ops) = traefik::translate(store, spec, None)?;
     let spec = with_task_options(with_target(store, spec, None), None)?;
     let options = validate::service(store, &spec, None)?;
-    check_platforms(store, &spec)?;
     expiry::check(&spec.labels, None, now)?;
     if store.service_by_name(&spec.name).is_some() {
         let text = format!("name conflicts with an existing object: service {} already exists", spec.name);
@@ -117,19 +115,6 @@ pub(crate) fn add(
     let spec = Arc::new(service.spec.task.clone());
     ops.extend([Op::PutRevision { service: id, revision: 1, spec }, Op::PutService(Box::new(service))]);
     Ok(ops)
-}
-
-/// An older leader would give each node the image of the same platform.
-fn check_platforms(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
-    let has_several = spec.task.image_pin.as_ref().is_some_and(|pin| !pin.platforms.is_empty());
-    let Some(old) = store.managers().find(|node| has_several && node.description.form < PLATFORMS_FORMAT) else {
-        return Ok(());
-    };
-    let (image, manager) = (&spec.task.container.image, store.node_name(old.id));
-    let text = format!(
-        "{image} has several platforms and no registry, which the manager {manager} does not support: upgrade it first"
-    );
-    Err(rpc(Code::FailedPrecondition, text))
 }
 
 /// Gives backups without a target that of the swarm.
@@ -228,12 +213,8 @@ pub(crate) fn replace_spec(
     let (requested, mut ops) = traefik::translate(store, requested, Some(old.id))?;
     let requested = &with_task_options(with_target(store, requested, Some(&old.spec)), Some(&old.spec))?;
     let options = validate::service(store, requested, Some(old.id))?;
-    check_platforms(store, requested)?;
     expiry::check(&requested.labels, Some(&old.spec.labels), now)?;
     let (mut service, revision) = revise(store, old, requested, &options, rollback, now);
-    if service.revision != old.revision {
-        outdated::check_tasks_can_end(store, old)?;
-    }
     ops.extend(revision);
     options::apply(store, zones, &options, Some(old), &mut service, rollback, now)?;
     allocate::service(store, &mut service).map_err(|e| rpc(Code::FailedPrecondition, e))?;
@@ -297,12 +278,8 @@ fn revise(
 }
 
 /// Returns the operations that remove a service.
-///
-/// # Errors
-/// Fails if its tasks cannot be stopped.
-pub(crate) fn delete(store: &Store, old: &Service, now: Time) -> Result<Vec<Op>, ControlError> {
-    outdated::check_tasks_can_end(store, old)?;
-    Ok([history::remove(store, old, now), vec![Op::DeleteService(old.id)]].concat())
+pub(crate) fn delete(store: &Store, old: &Service, now: Time) -> Vec<Op> {
+    [history::remove(store, old, now), vec![Op::DeleteService(old.id)]].concat()
 }
 
 pub(crate) async fn remove(shared: &Shared, target: &str) -> Result<ControlResponse, ControlError> {
@@ -310,7 +287,7 @@ pub(crate) async fn remove(shared: &Shared, target: &str) -> Result<ControlRespo
         .decide(|store| -> Result<_, DecisionError> {
             let old = lookup::service(store, target)?;
             let now = shared.clock.now();
-            let ops = delete(store, &old, now)?;
+            let ops = delete(store, &old, now);
             // Clients remove the services of a stack concurrently. One of the requests must see that it is the last, and delete the history.
             let sibling = history::sibling(store, &old).map(|other| (ObjectKey::Service(other.id), other.meta.version));
             let mut transaction = Transaction::new(now, sibling.into_iter().collect(), ops);

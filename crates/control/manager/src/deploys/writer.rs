@@ -44,7 +44,7 @@ impl<'a> Batch<'a> {
             (ServiceWrite::Update(spec), Some(old)) => replace_spec(store, zones, old, spec, false, now)?,
             (ServiceWrite::RollBack(spec), Some(old)) => replace_spec(store, zones, old, spec, true, now)?,
             (ServiceWrite::Remove(_), Some(old)) => {
-                let mut removal = Transaction::new(now, Vec::new(), delete_service(store, old, now)?);
+                let mut removal = Transaction::new(now, Vec::new(), delete_service(store, old, now));
                 Heirs::of_standbys(store, old).add_to(&mut removal);
                 reads.extend(removal.reads);
                 removal.ops

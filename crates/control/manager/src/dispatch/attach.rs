@@ -7,9 +7,7 @@ use std::sync::Arc;
 
 use skep_plan::allocate;
 use skep_state::{ObjectKey, Op, Store, Transaction};
-use skep_types::attach::{
-    AttachmentRequest, AttachmentRequests, AttachmentResponse, HeldAddress, HeldAddresses, OWN_IPV6_FORMAT,
-};
+use skep_types::attach::{AttachmentRequest, AttachmentRequests, AttachmentResponse, HeldAddress, HeldAddresses};
 use skep_types::control::{Code, ControlError, NodeLocalNetwork};
 use skep_types::object::{Network, Node};
 use skep_types::{Ipv4Net, NodeId, Time};
@@ -165,11 +163,6 @@ fn unpaired_ipv6(network: &Network, desired: &AttachmentRequest) -> Option<Ipv6A
 }
 
 fn check_unpaired(store: &Store, network: &Network, six: Ipv6Addr) -> Result<Ipv6Addr, ControlError> {
-    if let Some(old) = store.nodes().find(|node| node.description.form < OWN_IPV6_FORMAT) {
-        let text =
-            format!("IPv6 address {six} has no matching IPv4 address in {}: upgrade node {} first", network.subnet, old.name());
-        return Err(failed(Code::FailedPrecondition, text));
-    }
     if store.attached(network.id).any(|(_, held)| held.addr6 == Some(six)) {
         return Err(failed(
             Code::FailedPrecondition,

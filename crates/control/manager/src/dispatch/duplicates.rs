@@ -11,7 +11,6 @@ use skep_types::NodeId;
 use skep_types::control::{Code, ControlError};
 use skep_types::object::{Node, NodeState};
 use skep_types::sync::lock;
-use skep_types::underlay::UNDERLAY_FORMAT;
 use skep_wire::Registration;
 use tokio::time::Instant;
 
@@ -89,7 +88,7 @@ pub(super) async fn check_session(shared: &Shared, node: &Node, new: &Registrati
 /// True if a request to move a manager to `addr` does not come from the machine that runs as its node.
 pub(crate) fn is_foreign_address(shared: &Shared, node: &Node, addr: Ipv4Addr) -> bool {
     let host = &node.description.network;
-    let is_known = node.description.form >= UNDERLAY_FORMAT && !host.addresses.is_empty() && !host.is_translated;
+    let is_known = !host.addresses.is_empty() && !host.is_translated;
     is_known && is_running(shared, node) && node.addr != Some(addr) && host.addresses.iter().all(|own| own.addr != addr)
 }
 

@@ -1,9 +1,11 @@
 //! Updates a node object on the leader when its session begins: stores its description and marks it as ready. A removed
-//! node is never added again.
+//! node is never added again, and a node whose release is too old is refused.
 
 use std::net::Ipv4Addr;
 
-use skep_types::object::{NodeDescription, NodeState};
+use skep_types::control::{Code, ControlError};
+use skep_types::migrations::outdated_notice;
+use skep_types::object::{Node, NodeDescription, NodeState};
 use skep_wire::{ControlAnswer, Registration};
 
 use super::claims::correct;
@@ -16,6 +18,17 @@ fn foreign_source(source: Ipv4Addr, claimed: Option<Ipv4Addr>, description: &Nod
     let own = &description.network.addresses;
     let is_own = source.is_loopback() || claimed == Some(source) || own.iter().any(|own| own.addr == source);
     (!is_own && !own.is_empty()).then_some(source)
+}
+
+/// Stores the reason for the refusal of an outdated node as its status, because the agent of such a release shows none.
+async fn refuse(shared: &Shared, node: &Node, hostname: &str) -> ControlError {
+    let message = format!("{hostname} is refused, because it {}", outdated_notice());
+    if node.message != message {
+        tracing::warn!(node = %node.id, "session: {message}");
+        // The agent retries, so a failed write is repeated.
+        let _ = shared.edit_node(node.id, |node| node.message.clone_from(&message)).await;
+    }
+    ControlError::new(Code::FailedPrecondition, message)
 }
 
 pub(crate) async fn register(shared: &Shared, r: &Registration) -> ControlAnswer {
@@ -33,18 +46,18 @@ pub(crate) async fn register(shared: &Shared, r: &Registration) -> ControlAnswer
     }
     let mut description = r.description.clone();
     limit_description(&mut description);
+    if description.is_outdated() {
+        return ControlAnswer::Error(refuse(shared, node, &description.hostname).await);
+    }
     let message = correct(&store, node, &mut description, shared.known_nodes.contains(r.node));
     drop(store);
-    if description.is_outdated() {
-        tracing::warn!(node = %r.node, hostname = description.hostname, "session: the node {}", skep_types::migrations::outdated_notice());
-    }
     shared.heard.note(r.node);
     let written = shared
         .edit_node(r.node, |n| {
             n.description.clone_from(&description);
             n.addr = r.addr.or(n.addr);
             (n.state, n.busy, n.replace_at) = (NodeState::Ready, false, None);
-            if r.source.is_some() || !n.message.starts_with(skep_types::object::Node::CLONED) {
+            if r.source.is_some() || !n.message.starts_with(Node::CLONED) {
                 n.message.clone_from(&message);
             }
             if let Some(source) = r.source {

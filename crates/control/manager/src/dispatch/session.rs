@@ -11,10 +11,8 @@
 //!
 //! `Redirect` tells the agent to connect to another manager. In the first two states it is also sent if there is no leader.
 //! A session never continues after this manager has lost the leader or the node was removed.
-//! An outdated node does not become active; see [`hold`].
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +25,6 @@ use skep_types::attach::{AttachmentRequests, AttachmentResponse};
 use skep_types::control::{Code, ControlRequest};
 use skep_types::reason::Reason;
 use skep_types::session::{AgentMessage, ManagerMessage};
-use skep_types::underlay::UNDERLAY_FORMAT;
 use skep_wire::{AgentStream, ControlAnswer, ControlCall, Registration};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, watch};
@@ -121,8 +118,6 @@ struct AgentSession<'a> {
     /// True for the agent of this host, whose messages cannot be lost. Its heartbeats are answered, and nothing else is sent or
     /// checked regularly, so that an idle manager wakes up less often.
     is_local: bool,
-    /// The agent has reported the addresses of its host.
-    has_addresses: bool,
     /// Time of the agent's last message, or of later data if the agent is too busy to send messages.
     heard: Instant,
     heartbeats: Heartbeats,
@@ -166,17 +161,14 @@ impl<'a> AgentSession<'a> {
                 _ => return Err(Ended),
             };
         let heartbeats = Heartbeats::new(shared);
-        let is_outdated = description.is_outdated();
-        let knows_duplicates = description.form >= UNDERLAY_FORMAT;
         let source = source(peer.ip());
         let addr = address(&shared.store(), node, addr, peer.ip());
         limit_description(&mut description);
-        let has_addresses = !description.network.addresses.is_empty();
         let registration = ControlCall::Register(Box::new(Registration { node, description, addr, source }));
         let applied = match shared.call_once(registration).await {
             Ok(ControlAnswer::Noted { applied, .. }) => applied,
             Ok(ControlAnswer::Removed) => return Err(outbox.end(ManagerMessage::Removed).await),
-            Ok(ControlAnswer::Error(refusal)) if refusal.code == Code::AlreadyExists && knows_duplicates => {
+            Ok(ControlAnswer::Error(refusal)) if refusal.code == Code::AlreadyExists => {
                 return Err(outbox.end(ManagerMessage::Duplicate(refusal.message)).await);
             }
             other => {
@@ -184,17 +176,13 @@ impl<'a> AgentSession<'a> {
                 return Err(outbox.end(redirect()).await);
             }
         };
-        if is_outdated {
-            let Err(ended) = hold(shared, node, incoming, &outbox).await;
-            return Err(ended);
-        }
         // The agent must not receive an older state than it already has.
         if tokio::time::timeout(shared.pace().stretch(CATCH_UP), shared.mailboxes.reached(applied)).await.is_err() {
             return Err(outbox.end(redirect()).await);
         }
         tracing::debug!(%node, %peer, "session started");
         shared.sessions.note(node);
-        outbox.send(ManagerMessage::Welcome { heartbeat: heartbeats.pace.period(), loads: true, images: true }).await?;
+        outbox.send(ManagerMessage::Welcome { heartbeat: heartbeats.pace.period(), images: true }).await?;
         let mailbox = shared.mailboxes.open(node, &shared.progress);
         let mut agent = AgentView::new(node, identity.role, known, plane, files).with_edits(edits);
         let (current, _, requests) = mailbox.take(&mut agent);
@@ -211,7 +199,6 @@ impl<'a> AgentSession<'a> {
             agent,
             mailbox,
             is_local: node == shared.config.node,
-            has_addresses,
             heard: Instant::now(),
             heartbeats,
             queue: VecDeque::new(),
@@ -289,10 +276,6 @@ impl<'a> AgentSession<'a> {
 
     /// Sends a heartbeat and the news that have waited for it. Returns the time of the next one.
     async fn send_heartbeat(&mut self) -> Result<Instant, Ended> {
-        if self.has_addresses && needs_description(&self.shared.store(), self.node) {
-            // The next session begins with it.
-            return Err(Ended);
-        }
         if let Some(advice) = self.heartbeats.advice(self.shared) {
             self.outbox.send(advice).await?;
         }
@@ -383,45 +366,6 @@ impl<'a> AgentSession<'a> {
             None => Ok(()),
         }
     }
-}
-
-/// True if a leader of the previous release has dropped the addresses and the key of a host, and no such manager is left.
-fn needs_description(store: &skep_state::Store, node: NodeId) -> bool {
-    store.node(node).is_some_and(|node| node.description.network.addresses.is_empty())
-        && store.managers().all(|manager| manager.description.form >= UNDERLAY_FORMAT)
-}
-
-/// Keeps an outdated node ready, but sends it no tasks or networks, which it could misread. A refused node would be down, and its tasks
-/// would start a second time elsewhere while their containers still run.
-async fn hold(
-    shared: &Arc<Shared>,
-    node: NodeId,
-    incoming: &mut AgentStream,
-    outbox: &Outbox<'_>,
-) -> Result<Infallible, Ended> {
-    outbox.send(ManagerMessage::Welcome { heartbeat: HEARTBEAT, loads: true, images: true }).await?;
-    let (committed, mut commits) = mpsc::channel(MAX_ACKNOWLEDGEMENTS);
-    let mut heartbeats = tokio::time::interval(HEARTBEAT);
-    let mut heard = Instant::now();
-    while *shared.attached.borrow() && !*shared.stop.borrow() && heard.elapsed() < MAX_SILENCE {
-        tokio::select! {
-            biased;
-            _ = heartbeats.tick() => {
-                if crate::ca::is_removed(&shared.store(), node) {
-                    return Err(outbox.end(ManagerMessage::Removed).await);
-                }
-                outbox.send(ManagerMessage::Heartbeat).await?;
-            }
-            Some(batch) = commits.recv() => outbox.send(ManagerMessage::Acknowledged { batch }).await?,
-            message = incoming.next() => {
-                let message = message.ok_or(Ended)?;
-                shared.sessions.note(node);
-                handle(shared, node, message, committed.clone()).await?;
-                heard = Instant::now();
-            }
-        }
-    }
-    Err(Ended)
 }
 
 /// Waits until the work is complete. Never completes if there is none.

@@ -13,7 +13,6 @@ use skep_options::hosts::routed_ports;
 use skep_state::Store;
 use skep_types::answers::{Answer, BadAnswers, Patience, ProbeRequest, StackAddress};
 use skep_types::deploy::{Deploy, DeployState, DeployStep, StepChange, StepState};
-use skep_types::migrations::PREVIOUS;
 use skep_types::object::{Service, TaskState};
 use skep_types::spec::{MountKind, Protocol, PublishMode, ServiceSpec, UpdateOrder};
 use skep_types::{TaskId, Time};
@@ -96,9 +95,7 @@ pub fn survey(store: &Store, stack: &str, steps: &[DeployStep]) -> Option<Survey
     let updates = steps.iter().filter(|step| step.change == StepChange::Update && !step.is_job);
     let updated: Vec<&ServiceSpec> = updates.filter_map(|step| step.spec.as_deref()).filter(|spec| rolls_back(spec)).collect();
     let is_stopped = |spec: &&ServiceSpec| spec.mode.is_stopped();
-    // Managers of the previous release would send requests to spare tasks.
-    let is_mixed = store.managers().any(|node| node.description.form <= PREVIOUS.objects);
-    if updated.iter().all(is_stopped) || is_mixed {
+    if updated.iter().all(is_stopped) {
         return None;
     }
     let services: Vec<&Service> = store.services_of_stack(stack).map(|one| &**one).collect();

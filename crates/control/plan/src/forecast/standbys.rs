@@ -69,8 +69,5 @@ fn obstacle(store: &Store, service: &Service, standby: &Standby, drained: &Node)
     if is_returning(drained) {
         return Some(format!("{name} has the label skep.drain=return"));
     }
-    if drained.description.is_outdated() {
-        return Some(format!("{name} must be upgraded first"));
-    }
     standby::obstacle(store, service, standby).or_else(|| standby::left_behind(store, standby))
 }

@@ -107,8 +107,8 @@ impl Destination {
             _ => Cause::Unavailable,
         };
         let wait = wait();
-        // An outdated node gets no order to stop the earlier task, so a replacement elsewhere would be a second writer.
-        let is_outdated = store.node(id).is_some_and(|node| node.state == NodeState::Ready && node.description.is_outdated());
+        // A node that is refused for its release seems down, but runs the earlier task. A replacement would be a second writer.
+        let is_outdated = store.node(id).is_some_and(|node| node.description.is_outdated());
         if is_bound || is_outdated || has_unrecorded_files(store, id, &cause) || (wait.is_none() && !names.is_empty()) {
             return forever(id, cause);
         }
@@ -283,8 +283,8 @@ fn reason(store: &Store, group: &Group, recorded: &BTreeSet<String>, id: NodeId,
 fn condition(node: Option<&Arc<Node>>) -> String {
     let Some(node) = node else { return "was removed from the swarm".to_owned() };
     match node.spec.availability {
-        _ if node.state != NodeState::Ready => format!("is {}", node.state.as_str()),
         _ if node.description.is_outdated() => "needs an upgrade".to_owned(),
+        _ if node.state != NodeState::Ready => format!("is {}", node.state.as_str()),
         _ if node.busy => "is overloaded".to_owned(),
         Availability::Drain => "is drained".to_owned(),
         Availability::Pause => "is paused".to_owned(),

@@ -70,7 +70,7 @@ pub(crate) fn lasting_refusal(store: &Store, service: &Service, node: &Node) -> 
         let group = Group::with_ports(store, service.id, service.revision, &service.ports);
         group.map(|group| group.lacks(store, node)).unwrap_or_default()
     };
-    refusal.or(node.description.is_outdated().then_some("must be upgraded")).map_or_else(lacks, |text| vec![text.to_owned()])
+    refusal.map_or_else(lacks, |text| vec![text.to_owned()])
 }
 
 /// Returns the reason why a node accepts no tasks at all.

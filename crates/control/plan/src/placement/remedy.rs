@@ -89,7 +89,6 @@ impl Waiting<'_> {
         let is_possible = volumes.contains(volume)
             && holder.id != node.id
             && holder.state == NodeState::Ready
-            && !holder.description.is_outdated()
             && self.can_run(node)
             && self.ties.fit(node)
             && volumes.iter().all(|name| has_intact(self.store, name))

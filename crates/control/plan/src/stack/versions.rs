@@ -14,7 +14,7 @@ use skep_types::deploy::{Deploy, DeployState, StepChange, StepDependency};
 use skep_types::file::FileKind;
 use skep_types::history::{COMPOSE_LABEL, ChangeKind, STACK_LABEL, StackChange};
 use skep_types::spec::ServiceSpec;
-use skep_types::stack::{FIRST_DEPLOY_LABEL, STACKS_FORMAT, STOPPED_LABEL, Stack, StackNetwork, StackVersion, VersionChange};
+use skep_types::stack::{FIRST_DEPLOY_LABEL, STOPPED_LABEL, Stack, StackNetwork, StackVersion, VersionChange};
 
 use super::compare::{PROTECTION, REPLICAS, RESTARTS, SpecPart, differs_only_in, is_equivalent};
 
@@ -208,9 +208,7 @@ pub fn should_store(store: &Store, deploy: &Deploy) -> bool {
         config.spec.labels.contains_key(FIRST_DEPLOY_LABEL)
             && config.spec.labels.get(STACK_LABEL).is_some_and(|name| name == stack)
     });
-    // A manager that is still joining has reported nothing.
-    let lacks_table = store.managers().any(|node| (1..STACKS_FORMAT).contains(&node.description.form));
-    (has_files || store.stack(stack).is_some()) && !is_of_first_release && !lacks_table
+    (has_files || store.stack(stack).is_some()) && !is_of_first_release
 }
 
 /// Returns the dependencies of a stack's services after a deploy. Rollbacks and unchanged services have none, and keep the known ones.

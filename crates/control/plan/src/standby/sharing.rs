@@ -14,7 +14,7 @@ use crate::heirs::{Heirs, add_change};
 use crate::moving::slot_volumes;
 use crate::volume::{self, User};
 
-/// Max failovers that a service remembers. A former primary of version 0.2.0 needs its entry when it returns.
+/// Max failovers that a service remembers.
 const MAX_FAILOVERS: usize = 32;
 
 /// Returns the standby that another service or slot keeps for the volumes of a slot. Two of them would grant leases for the same files.

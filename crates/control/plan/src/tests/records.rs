@@ -303,28 +303,6 @@ fn standby_takes_over_from_a_drained_or_excluded_node_with_all_changes() {
 }
 
 #[test]
-fn outdated_holder_gets_no_standby_and_hands_nothing_over() {
-    let outdate = |node: &mut Node| {
-        node.description.form = 11;
-        node.description.engine_version = "0.1.0".into();
-    };
-    let (mut swarm, home) = Swarm::database(STANDBY);
-    swarm.protect();
-    swarm.0.node(home, outdate);
-    swarm.0.node(home, |n| n.spec.availability = Availability::Drain);
-    swarm.follow_standbys(&StandbyReports::new());
-    assert_eq!(swarm.standby().step, StandbyStep::Current);
-
-    let (mut swarm, home) = Swarm::database(STANDBY);
-    swarm.0.node(home, outdate);
-    swarm.follow_standbys(&StandbyReports::new());
-    assert_eq!(swarm.0.store.service(S).unwrap().standbys, []);
-    swarm.0.update(|s| s.task.placement.constraints = vec![format!("node.hostname!=host{home}")]);
-    swarm.settle();
-    assert!(!swarm.task(S).remedies().iter().any(|remedy| matches!(remedy, Remedy::Move { .. })));
-}
-
-#[test]
 fn standby_begins_after_a_constraint_was_removed() {
     let mut swarm = Swarm::new(2);
     let mut db = spec("db", &["pg"], &[]);

@@ -78,8 +78,8 @@ fn database_waits_for_the_upgrade_of_its_outdated_node() {
     assert_eq!(w.place(), 0);
     assert_eq!(w.waits_for(), format!("waiting for host{home}, which has its volume pg and needs an upgrade"));
     w.set_state(home, NodeState::Down);
-    w.pass(2 * MINUTE - 1);
-    assert_eq!(w.place(), 0, "the daemon is stopped for its upgrade");
+    w.pass(60 * MINUTE);
+    assert_eq!(w.place(), 0, "the managers refuse the node, but its container may still run");
     w.node(home, |n| {
         n.description.form = previous;
         n.state = NodeState::Ready;

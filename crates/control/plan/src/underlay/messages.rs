@@ -6,8 +6,6 @@ use skep_types::NodeId;
 use skep_types::object::{Cluster, Node, NodeState};
 use skep_types::underlay::{Nat, TunnelStage, is_public};
 
-use super::can_use_tunnel;
-
 /// Max peers that a message names.
 const MAX_NAMED: usize = 3;
 const DOCTOR: &str = "`skep network doctor` names the firewall and the commands";
@@ -67,12 +65,6 @@ fn private_manager(store: &Store, node: &Node) -> Option<String> {
 pub fn problem(store: &Store, node: &Node) -> Option<String> {
     let cluster = store.cluster().filter(|_cluster| node.state == NodeState::Ready)?;
     let reach = &node.description.reach;
-    if !can_use_tunnel(node) {
-        let effect =
-            if cluster.tunnel.stage >= TunnelStage::Used { "reaches no other node" } else { "keeps it off for all nodes" };
-        let text = format!("its release cannot encrypt all traffic between nodes, so it {effect}: upgrade it");
-        return cluster.tunnel.is_needed.then_some(text);
-    }
     if let Some(peers) = named(store, &reach.silent) {
         let remedy = private_manager(store, node).or_else(|| new_address(node)).unwrap_or_default() + &remedy(cluster, node);
         return Some(format!("it exchanges no packets of containers with {peers}: {remedy}"));

@@ -2,7 +2,7 @@
 
 use skep_options::encryption::ENCRYPTION;
 use skep_types::Ipv4Net;
-use skep_types::object::{ManagerStatus, OBJECT_FORMAT};
+use skep_types::object::ManagerStatus;
 use skep_types::spec::Availability;
 use skep_types::underlay::Reach;
 
@@ -22,7 +22,6 @@ impl Swarm {
             node.addr = Some((*addr).into());
             node.manager = (id == 1).then(|| ManagerStatus { raft_id: 1, addr: String::new() });
             node.description.hostname = format!("n{id}");
-            node.description.form = OBJECT_FORMAT;
             node.description.network.addresses = vec![Ipv4Net::new((*addr).into(), 24)];
             swarm.write(Op::PutNode(Box::new(node)));
         }
@@ -104,13 +103,10 @@ fn public_addresses_get_the_tunnel_stage_by_stage_and_keep_it() {
 }
 
 #[test]
-fn closed_port_and_earlier_release_delay_the_tunnel_with_a_reason() {
+fn closed_port_delays_the_tunnel_with_a_reason() {
     let mut swarm = Swarm::private(2);
-    swarm.edit(2, |node| node.description.form = 15);
     assert_eq!(swarm.problem(2), "");
     swarm.set("always");
-    assert!(swarm.follow(&[1]) == TunnelStage::Off && swarm.problem(2).contains("upgrade it"));
-    swarm.edit(2, |node| node.description.form = OBJECT_FORMAT);
     swarm.edit(2, |node| {
         node.description.reach = Reach { stage: TunnelStage::Prepared, closed: vec![NodeId(1)], ..Reach::default() }
     });

@@ -130,8 +130,6 @@ impl Lies<'_> {
             availability: Availability::Active,
             plane: self.number(),
             files: Vec::new(),
-            tunnels: true,
-            refusals: true,
             edits: skep_types::edits::EDITS_FORMAT,
         }
     }

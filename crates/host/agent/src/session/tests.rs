@@ -73,7 +73,7 @@ impl Uplink for Connection {
                         manager.descriptions.send_modify(|all| all.push(description));
                         manager.heartbeats.send_modify(|all| all.push(Instant::now()));
                         vec![
-                            ManagerMessage::Welcome { heartbeat: manager.heartbeat, loads: true, images: true },
+                            ManagerMessage::Welcome { heartbeat: manager.heartbeat, images: true },
                             ManagerMessage::Managers(manager.managers.clone()),
                             ManagerMessage::Complete { assignments: Vec::new() },
                         ]

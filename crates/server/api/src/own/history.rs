@@ -9,7 +9,7 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use serde_json::{Value, json};
+use serde_json::json;
 use skep_own_api::history::{ChangedService, HistoryEntry, ListedStack};
 use skep_types::ServiceId;
 use skep_types::control::{Code, ControlRequest};
@@ -23,7 +23,6 @@ use super::deploys;
 use crate::ApiState;
 use crate::error::{ApiError, Handled};
 use crate::keys::earlier::is_of_key;
-use crate::swarm::settings_json::OwnFields;
 use crate::swarm::{services, spec_write};
 
 /// Max stacks that are read at the same time. On a follower, each waits for the leader.
@@ -61,8 +60,7 @@ pub(crate) async fn history(State(app): State<ApiState>, Path(stack): Path<Strin
     // Only the administrator's sockets manage keys.
     let is_key = app.keys.is_none();
     let entry = |version| HistoryEntry { is_of_other_owner: is_of_key(version) != is_key, ..shown(version) };
-    let mut entries: Vec<HistoryEntry> = versions(&app, &stack).await?.versions.iter().rev().map(entry).collect();
-    mark_complete(&mut entries);
+    let entries: Vec<HistoryEntry> = versions(&app, &stack).await?.versions.iter().rev().map(entry).collect();
     Ok(Json(entries).into_response())
 }
 
@@ -111,37 +109,5 @@ fn brief(version: &StackVersion) -> HistoryEntry {
         restores: version.restores,
         is_of_other_owner: false,
         services: Vec::new(),
-    }
-}
-
-/// Adds an empty `HostConfig` to the specs of services that had one of Skep's own fields at some time. Clients of 0.2.0 send these specs
-/// for a rollback, and an update without the field would keep the current settings.
-fn mark_complete(entries: &mut [HistoryEntry]) {
-    let with_fields = entries.iter().flat_map(|entry| &entry.services).filter(|service| OwnFields::of(&service.spec).any());
-    let names: BTreeSet<String> = with_fields.map(|service| service.name.clone()).collect();
-    for service in entries.iter_mut().flat_map(|entry| &mut entry.services).filter(|service| names.contains(&service.name)) {
-        if let Some(container) = service.spec.pointer_mut("/TaskTemplate/ContainerSpec").and_then(Value::as_object_mut) {
-            container.entry("HostConfig").or_insert_with(|| json!({}));
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn earlier_spec_removes_later_settings() {
-        let with = |name: &str, container: Value| {
-            let spec = json!({"TaskTemplate": {"ContainerSpec": container}});
-            HistoryEntry {
-                services: vec![ChangedService { name: name.to_owned(), spec, ..Default::default() }],
-                ..Default::default()
-            }
-        };
-        let mut all = [with("a", json!({})), with("a", json!({"HostConfig": {"Privileged": true}})), with("b", json!({}))];
-        mark_complete(&mut all);
-        let settings = all.map(|entry| entry.services[0].spec["TaskTemplate"]["ContainerSpec"]["HostConfig"].clone());
-        assert_eq!(settings, [json!({}), json!({"Privileged": true}), Value::Null]);
     }
 }

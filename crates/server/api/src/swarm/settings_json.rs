@@ -212,11 +212,6 @@ impl OwnFields {
         Self { has_settings: !settings.is_null(), has_addresses: ports.any(|port| !field(port, "HostIP").is_null()) }
     }
 
-    /// True if the spec has one of the fields.
-    pub(crate) fn any(self) -> bool {
-        self.has_settings || self.has_addresses
-    }
-
     /// True if an update with this spec keeps nothing of the current one.
     pub(crate) fn is_complete(self) -> bool {
         self.has_settings

@@ -13,7 +13,6 @@ use crate::app::{App, Failure};
 use crate::client::{Client, ClientError, query};
 use crate::grammar::Matches;
 use crate::options::filter;
-use crate::output::time::now;
 use crate::output::warn;
 use crate::response::optional;
 use crate::terminal::confirm;
@@ -89,14 +88,7 @@ fn first_volume(left: &Left) -> Option<&String> {
 
 /// Returns the effects of a drain of the node with this ID, with its standbys.
 pub async fn drain_effects(client: &Client, node: &str, will_return: bool) -> Result<Forecast, ClientError> {
-    let mut forecast: Forecast = client.post_as("/skep/v1/forecast", &ForecastBody::drain(node, will_return)).await?;
-    if forecast.standbys.is_none() && !will_return {
-        let services: Vec<Value> = client.get_as("/services").await?;
-        let nodes: Vec<Value> = client.get_as("/nodes?status=1").await?;
-        let records: Vec<SwarmVolume> = client.get_as("/skep/v1/swarm-volumes").await?;
-        forecast.standbys = Some(skep_explain::standbys_of(node, &services, &nodes, &records, now()));
-    }
-    Ok(forecast)
+    client.post_as("/skep/v1/forecast", &ForecastBody::drain(node, will_return)).await
 }
 
 /// The same for commands that also work with Docker, which has no forecasts.

@@ -41,7 +41,7 @@ async fn connect(app: &App, service: &str, port: u16) -> Result<RawConnection, F
     let task = inside::first(app, service).await?;
     match task.unversioned().hijack(&format!("/skep/v1/containers/task/ports/{port}"), None).await {
         Err(ClientError::Refused { status: 403, message, .. }) => {
-            Err(Failure::new(format!("forward a port of {service}: {message}. If its node runs 0.2.0, upgrade it")))
+            Err(Failure::new(format!("forward a port of {service}: {message}")))
         }
         result => Ok(result?),
     }

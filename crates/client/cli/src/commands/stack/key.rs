@@ -11,6 +11,7 @@ use crate::client::ClientError;
 use crate::commands::FORMAT;
 use crate::commands::each::each;
 use crate::grammar::{Arity, Command, Matches};
+use crate::options::read_text;
 use crate::output::list::{self, List};
 use crate::output::{human, note, print};
 
@@ -59,24 +60,18 @@ pub(super) const GROUP: Command = Command::group(
 fn unsupported(error: ClientError) -> Failure {
     match error {
         ClientError::Refused { reason: Some(Reason::NoSuchCall), .. } => {
-            Failure::new("this daemon does not support the keys of stacks: update Skep on its host")
+            Failure::new("this daemon does not support the keys of stacks: use a manager with Skep")
         }
         error => error.into(),
     }
 }
 
 fn read(path: &str) -> Result<String, Failure> {
-    let mut bytes = Vec::new();
     let read = match path {
-        "-" => std::io::stdin().take(MAX_FILE).read_to_end(&mut bytes),
-        path => std::fs::File::open(path).and_then(|file| file.take(MAX_FILE).read_to_end(&mut bytes)),
+        "-" => read_text(std::io::stdin().take(MAX_FILE)),
+        path => std::fs::File::open(path).and_then(|file| read_text(file.take(MAX_FILE))),
     };
-    read.map_err(|error| Failure::new(format!("read the public key {path}: {}", human::cause(&error))))?;
-    // PowerShell redirects output as UTF-16.
-    let text = match bytes.strip_prefix(b"\xff\xfe") {
-        Some(wide) => String::from_utf16_lossy(&Vec::from_iter(wide.as_chunks().0.iter().copied().map(u16::from_le_bytes))),
-        None => String::from_utf8_lossy(&bytes).into_owned(),
-    };
+    let text = read.map_err(|error| Failure::new(format!("read the public key {path}: {}", human::cause(&error))))?;
     // It must not leave this computer.
     if text.contains("PRIVATE KEY") {
         return Err(Failure::new(format!("{path} is a private key: use the file that ends with .pub")));

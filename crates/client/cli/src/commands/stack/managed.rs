@@ -106,15 +106,14 @@ impl<'a> ManagedDeploy<'a> {
         match self.plan_if_possible(body).await {
             Ok(Some(plan)) => Ok(plan),
             Ok(None) => Err(Failure::new(format!(
-                "plan stack {}: this daemon is Docker, or an earlier release of Skep: use a manager with Skep {}, or the client of that daemon",
-                self.stack,
-                env!("CARGO_PKG_VERSION")
+                "plan stack {}: this daemon is Docker: use a manager with Skep, or the client of that daemon",
+                self.stack
             ))),
             Err(error) => Err(Failure::new(format!("Nothing was changed: {}", error.message))),
         }
     }
 
-    /// Returns `None` for Docker and earlier releases.
+    /// Returns `None` for Docker.
     pub(super) async fn plan_if_possible(&self, body: &StackBody) -> Result<Option<PlanView>, Failure> {
         match self.request("POST", "plan", Some(&json!(body))).await {
             Err(ClientError::Refused { reason: Some(Reason::NoSuchCall), .. }) => Ok(None),

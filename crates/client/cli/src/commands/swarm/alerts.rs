@@ -10,6 +10,7 @@ use super::status::columns;
 use crate::app::{App, Failure};
 use crate::client::ClientError;
 use crate::grammar::Matches;
+use crate::options::read_text;
 use crate::output::print;
 use crate::output::time::now;
 use crate::response::typed;
@@ -21,7 +22,7 @@ const MAX_ADDRESS: u64 = 4096;
 async fn call(app: &App, method: &str, path: &str, body: Option<&Value>) -> Result<Value, Failure> {
     app.unversioned().call(method, path, body).await.map_err(|e| match e {
         ClientError::Refused { status: 404, .. } => {
-            Failure::new("this daemon does not support alerts: update Skep on its host")
+            Failure::new("this daemon does not support alerts: use a manager with Skep")
         }
         e => e.into(),
     })
@@ -32,9 +33,8 @@ fn request(matches: &Matches) -> Result<Option<Value>, Failure> {
     let mut body = AlertSettings::default();
     match matches.text("alert") {
         Some("-") => {
-            let mut address = String::new();
-            let read = std::io::stdin().lock().take(MAX_ADDRESS).read_to_string(&mut address);
-            read.map_err(|e| Failure::new(format!("read the address for alerts from STDIN: {e}")))?;
+            let read = read_text(std::io::stdin().take(MAX_ADDRESS));
+            let address = read.map_err(|e| Failure::new(format!("read the address for alerts from STDIN: {e}")))?;
             if address.trim().is_empty() {
                 return Err(Failure::new("read the address for alerts from STDIN: it is empty"));
             }

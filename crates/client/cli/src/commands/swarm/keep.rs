@@ -75,9 +75,8 @@ pub(super) async fn renew(app: &App, matches: &Matches) -> Result<u8, Failure> {
         advertise_addr: matches.text_or_empty("advertise-addr").to_owned(),
     };
     let answer = app.unversioned().call("POST", "/skep/v1/swarm/renew", Some(&json!(body))).await?;
-    // Version 0.2.0 answers without a body.
-    let renewed: Option<Renewed> = typed("the renewal", answer)?;
-    renewed.iter().flat_map(|renewed| &renewed.warnings).for_each(|warning| warn(&format!("WARNING: {warning}")));
+    let renewed: Renewed = typed("the renewal", answer)?;
+    renewed.warnings.iter().for_each(|warning| warn(&format!("WARNING: {warning}")));
     print("Certificate renewed.\n")?;
     if !body.remote_addr.is_empty() || !body.advertise_addr.is_empty() {
         print("This node is connected to the managers.\n")?;

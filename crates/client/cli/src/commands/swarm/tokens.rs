@@ -90,7 +90,7 @@ async fn limited_token(app: &App, matches: &Matches, role: &str) -> Result<u8, F
     let body = json!(TokenBody { role: role.to_owned(), lifetime, uses: i64::try_from(uses).unwrap_or(i64::MAX) });
     let created = app.unversioned().call("POST", "/skep/v1/join-tokens", Some(&body)).await.map_err(|e| match e {
         ClientError::Refused { status: 404, .. } => {
-            Failure::new("this daemon does not support join tokens with limits: update Skep on its host")
+            Failure::new("this daemon does not support join tokens with limits: use a manager with Skep")
         }
         e => e.into(),
     })?;

@@ -48,7 +48,7 @@ pub(in crate::commands) const RM: Command = Command::new(
 fn unsupported(error: ClientError) -> Failure {
     match error {
         ClientError::Refused { reason: Some(Reason::NoSuchCall), .. } => {
-            Failure::new("this daemon does not support links to the web page: update Skep on its host")
+            Failure::new("this daemon does not support links to the web page: use a manager with Skep")
         }
         e => e.into(),
     }

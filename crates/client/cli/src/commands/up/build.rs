@@ -151,9 +151,6 @@ impl ImageBuilder<'_> {
     }
 
     async fn name(&self, body: &PlatformsBody) -> Result<(), Failure> {
-        if !self.swarm.supports_several() {
-            return Ok(());
-        }
         // With `--build-here`, further names stay on this computer.
         let tags = if self.engine.is_some() { &[][..] } else { &self.build.tags };
         for name in std::iter::once(&self.build.image).chain(tags) {

@@ -6,7 +6,6 @@ use serde_json::Value;
 use skep_compose::ServiceBuild;
 use skep_dockerfile::Platform;
 use skep_explain::permitted_nodes;
-use skep_types::migrations::PREVIOUS;
 use skep_units::architecture;
 
 use super::text;
@@ -108,11 +107,6 @@ impl SwarmPlatforms {
         }
     }
 
-    /// False while a manager has a release whose services have one image.
-    pub(super) fn supports_several(&self) -> bool {
-        self.nodes.iter().filter(is_manager).all(|node| node["Description"]["Engine"]["EngineVersion"] != PREVIOUS.version)
-    }
-
     /// Returns the platforms of a build, that of this manager first. `services` are the specs that use its image: as in the file, and as deployed.
     pub(super) fn targets<'a>(
         &self,
@@ -142,12 +136,6 @@ impl SwarmPlatforms {
             targets.push(self.target(&self.own.architecture, true));
         }
         targets.sort_by_key(|target| target.architecture != self.own.architecture);
-        if !self.supports_several() && targets.len() > 1 {
-            if !build.platforms.is_empty() {
-                return Err(invalid(format!("a manager has Skep {}, which builds for one: upgrade it", PREVIOUS.version)));
-            }
-            targets.truncate(1);
-        }
         targets[0].is_required = true;
         Ok(targets)
     }
@@ -181,7 +169,7 @@ impl SwarmPlatforms {
 
     /// Returns a manager with the platform of a target, unless this one has it. Workers never build: they could deliver any program.
     pub(super) async fn builder(&self, app: &App, target: &BuildTarget) -> Option<BuildManager> {
-        let is_foreign = target.architecture != self.own.architecture && self.supports_several();
+        let is_foreign = target.architecture != self.own.architecture;
         let fits =
             |node: &&Value| is_foreign && architecture_of(node) == target.architecture && node["Status"]["State"] == "ready";
         for node in self.nodes.iter().filter(is_manager).filter(fits) {
@@ -203,10 +191,9 @@ mod tests {
     use super::*;
 
     /// Returns the targets for a service. Required ones end with `!`.
-    fn targets(version: &str, listed: &[&str], placement: &Value, running: &[&str]) -> Result<String, String> {
+    fn targets(listed: &[&str], placement: &Value, running: &[&str]) -> Result<String, String> {
         let node = |name: &str, role: &str, machine: &str| {
-            let description =
-                json!({"Hostname": name, "Platform": {"Architecture": machine}, "Engine": {"EngineVersion": version}});
+            let description = json!({"Hostname": name, "Platform": {"Architecture": machine}});
             json!({"Spec": {"Role": role}, "Description": description})
         };
         let nodes = vec![node("a", "worker", "aarch64"), node("m", "manager", "x86_64"), node("joining", "worker", "")];
@@ -242,14 +229,8 @@ mod tests {
             (&[], &json!({"Platforms": [{"Architecture": "aarch64"}]}), &[], "linux/arm64!"),
             (&["linux/arm/v7", "linux/amd64"], &any, &["arm64"], "linux/amd64! linux/arm/v7!"),
         ] {
-            assert_eq!(targets("0.3.0", listed, placement, running).as_deref(), Ok(expected), "{listed:?} {placement}");
+            assert_eq!(targets(listed, placement, running).as_deref(), Ok(expected), "{listed:?} {placement}");
         }
-        assert!(targets("0.3.0", &["linux/arm/v6", "linux/arm/v7"], &any, &[]).unwrap_err().contains("another entry"));
-    }
-
-    #[test]
-    fn previous_release_gets_one_platform() {
-        assert_eq!(targets(PREVIOUS.version, &[], &json!({}), &[]).as_deref(), Ok("linux/amd64!m"));
-        assert!(targets(PREVIOUS.version, &["amd64", "arm64"], &json!({}), &[]).unwrap_err().contains("upgrade it"));
+        assert!(targets(&["linux/arm/v6", "linux/arm/v7"], &any, &[]).unwrap_err().contains("another entry"));
     }
 }

@@ -108,28 +108,14 @@ fn requested_ipv6_address_implies_ipv4_address() {
     let mut s = tables();
     let at = |c, six: &str| AttachmentRequest { addr6: Some(six.parse().unwrap()), ..desired(c, "open") };
     let both = |c, last, six: &str| AttachmentRequest { addr: Some(Ipv4Addr::new(10, 0, 1, last)), ..at(c, six) };
-    let all = vec![
-        at('a', "fd00:5::5"),
-        at('b', "fd00:5::5"),
-        at('c', "fd00:5::8"),
-        both('d', 3, "fd00:5::4"),
-        both('e', 4, "fd00:5::4"),
-    ];
+    let all = vec![at('a', "fd00:5::5"), at('b', "fd00:5::5"), both('d', 3, "fd00:5::4"), both('e', 4, "fd00:5::4")];
     let texts: Vec<String> = ask(&mut s, NODE, 1, all.clone()).into_iter().map(|g| g.unwrap_or_else(|e| e)).collect();
-    assert_eq!((texts[0].as_str(), texts[4].as_str()), ("10.0.1.5/29", "10.0.1.4/29"));
+    assert_eq!((texts[0].as_str(), texts[3].as_str()), ("10.0.1.5/29", "10.0.1.4/29"));
     assert!(texts[1].ends_with("address already in use: 10.0.1.5 on network open"), "{}", texts[1]);
-    assert!(
-        texts[2].contains("IPv6 address fd00:5::8 has no matching IPv4 address in 10.0.1.0/29: upgrade node"),
-        "{}",
-        texts[2]
-    );
-    assert!(texts[3].ends_with("fd00:5::4 is paired with 10.0.1.4 on this network, not with 10.0.1.3"), "{}", texts[3]);
+    assert!(texts[2].ends_with("fd00:5::4 is paired with 10.0.1.4 on this network, not with 10.0.1.3"), "{}", texts[2]);
     // Repeating the request returns the existing attachment.
     assert_eq!(ask(&mut s, NODE, 2, all)[0].as_deref(), Ok("10.0.1.5/29"));
 
-    let mut upgraded: Vec<Node> = s.nodes().map(|node| Node::clone(node)).collect();
-    upgraded.iter_mut().for_each(|node| node.description.form = OWN_IPV6_FORMAT);
-    write(&mut s, upgraded.into_iter().map(|node| Op::PutNode(Box::new(node))).collect());
     for number in [3, 4] {
         assert_eq!(ask(&mut s, NODE, number, vec![both('c', 6, "fd00:5::100")]), [Ok("10.0.1.6/29".into())]);
     }

@@ -29,7 +29,6 @@ fn node(n: u32, key: u8) -> Op {
     node.addr = Some(addr(100 + u32::from(key), n));
     node.ingress_addr = Some(addr(1, 1_000 + n));
     node.description.wireguard = Some(PublicKey([key; 32]));
-    node.description.form = skep_types::underlay::UNDERLAY_FORMAT;
     Op::PutNode(Box::new(node))
 }
 

@@ -106,7 +106,7 @@ fn unfit_directory_keeps_its_tie_and_is_named() {
 #[test]
 fn deployed_bind_mount_stays_until_the_swarm_is_protected() {
     let mut store = swarm();
-    let bound = deploy(&store, project("/shop", Err(Unfit::EarlierRelease)));
+    let bound = deploy(&store, project("/shop", Err(Unfit::Node)));
     carry_out(&mut store, &bound);
     assert!(!deploy(&store, project("/shop", Ok(Some(id(7))))).has_services());
     set_target(&mut store, Some("s3://b"));

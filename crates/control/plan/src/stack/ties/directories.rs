@@ -8,7 +8,6 @@ use skep_options::{EXPIRES, VOLUME_SHARED, backup, protect, standby};
 use skep_state::{Op, Store, VolumeChanges};
 use skep_types::directory::{HostDirectory, MAX_DIRECTORIES, Unfit};
 use skep_types::history::STACK_LABEL;
-use skep_types::migrations::PREVIOUS;
 use skep_types::object::{Node, NodeState};
 use skep_types::spec::{BindOptions, Labels, Mount, MountKind, ServiceSpec};
 use skep_types::stack_plan::{Notice, PathFact, PlacementCause, PlannedDirectory, Question, StackService};
@@ -217,14 +216,6 @@ impl<'a> NodeFinder<'a> {
     /// Returns the reason why a path cannot be a volume. Requests the answer of its node if that is missing.
     fn unfit(&mut self, path: &str, node: &Node, members: &[&ServiceSpec], services: &[StackService]) -> Option<Unfit> {
         let store = self.store;
-        if store
-            .managers()
-            .map(|node| &**node)
-            .chain([node])
-            .any(|node| (1..=PREVIOUS.objects).contains(&node.description.form))
-        {
-            return Some(Unfit::EarlierRelease);
-        }
         if node.state != NodeState::Ready || node.directories().count() + self.plan.directories.len() >= MAX_DIRECTORIES {
             return Some(Unfit::Node);
         }

@@ -1,6 +1,6 @@
 //! Follows the job of `service run` to its end.
 //!
-//! The node holds the container back until this client has attached. Nodes of Docker and of earlier releases do not, so their output is
+//! The node holds the container back until this client has attached. Nodes of Docker do not, so their output is
 //! read from the log.
 
 use std::io::IsTerminal;
@@ -108,7 +108,7 @@ async fn check_connection(at_task: &App, client: &Client, job: &str, task: &str)
 /// Returns the result of a command that has ended.
 fn exit_code(code: u8, is_damaged: bool) -> Result<u8, Failure> {
     if is_damaged && !std::io::stdout().is_terminal() {
-        let cause = "its output is damaged, because its node sends only UTF-8 text: upgrade the node, or use service exec";
+        let cause = "its output is damaged, because its node sends only UTF-8 text: use service exec";
         return Err(Failure::with_code(NOT_RUN, format!("the command ended with {code}, but {cause}")));
     }
     Ok(code)
@@ -128,10 +128,7 @@ pub(super) async fn follow(app: &App, client: &Client, job: &str, streams: Strea
         match (state, code) {
             ("running" | "complete", _) | ("failed", Some(1..)) if !is_shown && (streams.has_input || streams.has_terminal) => {
                 let cause = "its node does not support -i and -t, and has started it without them";
-                return Err(Failure::with_code(
-                    NOT_RUN,
-                    format!("attach to the command: {cause}: upgrade the node, or use service exec"),
-                ));
+                return Err(Failure::with_code(NOT_RUN, format!("attach to the command: {cause}: use service exec")));
             }
             ("complete", _) | ("failed", Some(1..)) => {
                 if !is_shown {
