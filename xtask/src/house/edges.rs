@@ -88,7 +88,7 @@ const NOT_SHIPPED: &[&str] = &["testkit", "e2e", "sim", "bench", "fuzz", "xtask"
 pub(super) const PURE: &[&str] = &["units", "options", "state", "plan", "task", "netplan", "dockerfile"];
 /// External crates that pure crates and `types` may use: data structures and encodings, without clocks, randomness or
 /// I/O.
-const PURE_MAY_USE: &[&str] = &["serde", "compact_str", "thiserror", "imbl", "rmpv"];
+const PURE_MAY_USE: &[&str] = &["serde", "compact_str", "thiserror", "imbl", "rmpv", "encoding_rs"];
 
 /// A crate of this workspace with its dependencies, without those of its tests.
 #[derive(Debug, Default)]

@@ -35,8 +35,8 @@ pub struct TlsSettings {
 
 fn certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
     let fail = |e: &dyn std::fmt::Display| io::Error::other(format!("read the certificates in {}: {e}", path.display()));
-    let found = CertificateDer::pem_file_iter(path).map_err(|e| fail(&e))?;
-    found.collect::<Result<Vec<_>, _>>().map_err(|e| fail(&e))
+    let pem = skep_types::pem::normalize(std::fs::read(path).map_err(|e| fail(&e))?);
+    CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>().map_err(|e| fail(&e))
 }
 
 fn roots(tls: &TlsSettings) -> io::Result<RootCertStore> {
@@ -114,8 +114,9 @@ pub(crate) fn config(tls: &TlsSettings) -> io::Result<ClientConfig> {
     match &tls.own {
         None => Ok(builder.with_no_client_auth()),
         Some((cert, key)) => {
-            let fail = |e| io::Error::other(format!("read the key in {}: {e}", key.display()));
-            let key = PrivateKeyDer::from_pem_file(key).map_err(fail)?;
+            let fail = |e: &dyn std::fmt::Display| io::Error::other(format!("read the key in {}: {e}", key.display()));
+            let pem = skep_types::pem::normalize(std::fs::read(key).map_err(|e| fail(&e))?);
+            let key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|e| fail(&e))?;
             builder.with_client_auth_cert(certificates(cert)?, key).map_err(io::Error::other)
         }
     }

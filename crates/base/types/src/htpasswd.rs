@@ -31,7 +31,7 @@ impl std::fmt::Debug for PasswordHash {
 /// # Errors
 /// Returns a text that names the first invalid line, without its hash.
 pub fn read(file: &[u8]) -> Result<BTreeMap<String, PasswordHash>, String> {
-    let text = std::str::from_utf8(file).map_err(|_| "the file is not text in UTF-8".to_owned())?;
+    let text = skep_units::encoding::decode(file).map_err(|e| e.to_string())?;
     let mut users = BTreeMap::new();
     for (line, number) in text.lines().map(str::trim).zip(1..) {
         if line.is_empty() || line.starts_with('#') {

@@ -6,6 +6,8 @@ mod migrations;
 
 pub use migrations::former_file_key;
 
+use crate::encoding::decode;
+
 /// Min length of a key in characters, as in the crate `backup`.
 const MIN_KEY: usize = 32;
 const KEY: &str = "SKEP_BACKUP_KEY";
@@ -54,7 +56,9 @@ impl KeyFile {
     /// # Errors
     /// Returns a text that names the wrong line, but not its content.
     pub fn read(content: &[u8]) -> Result<Self, String> {
-        let text = decode(content).ok_or("it is not text")?.replace("\r\n", "\n");
+        let text = decode(&migrations::marked(content)).map_err(|e| e.to_string())?;
+        // A file that was converted twice has a second byte order mark.
+        let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
         let lines = text.split(['\n', '\r']).map(str::trim).enumerate();
         let lines: Vec<(usize, &str)> = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')).collect();
         let mut file = Self::default();
@@ -79,15 +83,6 @@ impl KeyFile {
             _ => Ok(file),
         }
     }
-}
-
-/// Decodes UTF-8 or, after its byte order mark, UTF-16, which `>` writes in Windows PowerShell.
-fn decode(content: &[u8]) -> Option<String> {
-    let text = match crate::utf16_units(content) {
-        Some(units) => String::from_utf16(&units).ok()?,
-        None => String::from_utf8(content.to_vec()).ok()?,
-    };
-    (!text.contains('\0')).then(|| text.trim_start_matches('\u{feff}').to_owned())
 }
 
 /// True for a line that names a setting, also in a wrong form. Such a line must not become a part of the key.
@@ -162,6 +157,13 @@ mod tests {
             assert!(error.starts_with(expected) && !error.contains("hidden"), "{error}");
         }
         assert!(key([0xff]).is_err());
+    }
+
+    #[test]
+    fn stored_key_in_utf16_needs_no_byte_order_mark() {
+        for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+            assert_eq!(key(Vec::from_iter(TEXT.encode_utf16().flat_map(unit))).as_deref(), Ok(TEXT));
+        }
     }
 
     #[test]

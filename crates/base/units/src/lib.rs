@@ -16,7 +16,7 @@ pub mod cron;
 pub mod date;
 mod decimal;
 pub mod duration;
-mod encoding;
+pub mod encoding;
 pub mod hostport;
 pub mod key_file;
 pub mod retention;
@@ -27,7 +27,6 @@ mod typos;
 
 pub use architecture::architecture;
 pub use cpus::parse as parse_cpus;
-pub use encoding::utf16_units;
 pub use typos::{closest, typos};
 
 #[cfg(test)]

@@ -44,12 +44,11 @@ pub(crate) fn read_json(path: &Path) -> Result<Value, String> {
     }
     // Like Docker's client, replace invalid UTF-8 instead of ignoring all settings because of one character.
     let bytes = std::fs::read(path).map_err(|e| fail(&e))?;
-    let text = String::from_utf8_lossy(&bytes);
-    let text = text.trim_start_matches('\u{feff}');
+    let (text, _) = skep_units::encoding::decode_lossy(&bytes);
     if text.trim().is_empty() {
         return Ok(Value::Null);
     }
-    serde_json::from_str(text).map_err(|e| fail(&e))
+    serde_json::from_str(&text).map_err(|e| fail(&e))
 }
 
 /// Replaces a file atomically. New files are readable only by their owner, existing ones keep their mode. Symbolic

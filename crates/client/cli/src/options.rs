@@ -6,13 +6,26 @@ pub mod port;
 pub mod refs;
 pub mod words;
 
+use std::io::{self, Read};
+
 use serde_json::{Map, Value, json};
+use skep_units::encoding::decode;
 
 use crate::app::Failure;
 use crate::output::human::cause;
 
 /// Maximum size of a file with environment variables or labels.
 const MAX_FILE: u64 = 1 << 20;
+
+/// Reads a user's text file, or standard input.
+///
+/// # Errors
+/// Fails if the source cannot be read, or is not text.
+pub fn read_text(mut source: impl Read) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    source.read_to_end(&mut bytes)?;
+    Ok(decode(&bytes)?)
+}
 
 /// Converts `key=value` filters to the API's format: `{"label":{"a=b":true}}`. Returns an empty string if there are
 /// none.
@@ -80,21 +93,13 @@ pub fn file_lines(paths: &[String]) -> Result<Vec<String>, String> {
             return Err(format!("{path}: longer than {} MiB", MAX_FILE >> 20));
         }
         let bytes = std::fs::read(path).map_err(|e| format!("open {path}: {}", cause(&e)))?;
-        let bytes = match skep_units::utf16_units(&bytes) {
-            Some(units) => String::from_utf16(&units)
-                .map_err(|_| format!("invalid env file ({path}): invalid UTF-16 text; save the file as UTF-8"))?
-                .into_bytes(),
-            None => bytes,
-        };
-        let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
+        // The error begins as Docker's.
+        let text = decode(&bytes)
+            .map_err(|e| format!("invalid env file ({path}): invalid utf8 bytes at line {}: save the file as UTF-8", e.line))?;
         // Some editors end lines with a carriage return alone.
-        let end = if bytes.contains(&b'\n') { b'\n' } else { b'\r' };
-        for (i, line) in bytes.split(|b| *b == end).enumerate() {
-            let line = line.strip_suffix(b"\r").unwrap_or(line);
-            let line = std::str::from_utf8(line).map_err(|_| {
-                let bytes: Vec<String> = line.iter().map(u8::to_string).collect();
-                format!("invalid env file ({path}): invalid utf8 bytes at line {}: [{}]", i + 1, bytes.join(" "))
-            })?;
+        let end = if text.contains('\n') { '\n' } else { '\r' };
+        for line in text.split(end) {
+            let line = line.strip_suffix('\r').unwrap_or(line);
             let line = line.trim_start();
             if line.is_empty() || line.starts_with('#') {
                 continue;
@@ -194,9 +199,9 @@ mod tests {
         // Windows-1252, and the half of a character in UTF-16.
         assert_eq!(
             error(b"A=1\r\nB=\xe9\r\n"),
-            format!("invalid env file ({path}): invalid utf8 bytes at line 2: [66 61 233]")
+            format!("invalid env file ({path}): invalid utf8 bytes at line 2: save the file as UTF-8")
         );
-        assert!(error(b"\xff\xfeA\0=\0\0\xd8").contains("invalid UTF-16 text"));
+        assert!(error(b"\xff\xfeA\0=\0\0\xd8").ends_with("line 1: save the file as UTF-8"));
     }
 
     #[test]
@@ -210,7 +215,6 @@ mod tests {
             b"# c\rA=1\rB=2\r".to_vec(),
             wide(windows, u16::to_le_bytes),
             wide(windows, u16::to_be_bytes),
-            wide("A=1\r\nB=2\r\n", u16::to_le_bytes),
         ] {
             std::fs::write(&path, bytes).unwrap();
             assert_eq!(file_lines(std::slice::from_ref(&path)).unwrap(), ["A=1", "B=2"]);

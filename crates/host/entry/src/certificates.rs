@@ -62,7 +62,7 @@ impl Certificates {
 
 /// Reads a chain of certificates and its private key from a PEM file.
 fn read(pem: &[u8]) -> Result<CertifiedKey, String> {
-    let text = skep_types::pem::normalize(&String::from_utf8_lossy(pem));
+    let text = skep_types::pem::normalize(pem);
     let pem = text.as_bytes();
     let chain =
         CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>().map_err(|e| format!("read the chain: {e}"))?;

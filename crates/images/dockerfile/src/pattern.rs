@@ -417,7 +417,7 @@ mod tests {
         for (text, expected) in [
             (&b"[\n"[..], ".dockerignore: syntax error in pattern: ["),
             (b"!\n", ".dockerignore: illegal exclusion pattern: \"!\""),
-            (b"a\nb\xfc\n", ".dockerignore: line 2: the text is not valid UTF-8: save the file in this encoding"),
+            (b"a\nb\xfc\n", ".dockerignore: line 2: the file is not UTF-8 text: save it as UTF-8"),
         ] {
             assert_eq!(Ignore::parse(text).expect_err("malformed").message, expected);
         }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use skep_units::encoding::{NotText, decode_lossy};
+
 use crate::fault::Fault;
 
 /// Larger files are rejected before they are read. The longest known Dockerfiles embed data and have a few hundred KiB.
@@ -11,7 +13,7 @@ const MAX_SIZE: usize = 4 << 20;
 #[derive(Debug, Default)]
 pub(crate) struct Text {
     text: String,
-    /// Lines that were not valid UTF-8.
+    /// Lines that are not text.
     damaged: BTreeSet<u32>,
 }
 
@@ -21,36 +23,28 @@ impl Text {
         (1..).zip(self.text.split_inclusive('\n').map(|line| line.strip_suffix('\n').unwrap_or(line)))
     }
 
-    /// Fails if a line cannot be used because it was not valid UTF-8. Comments need no check.
+    /// Fails if a line cannot be used because it is not text. Comments need no check: Docker accepts any bytes in them.
     pub(crate) fn check(&self, line: u32) -> Result<(), Fault> {
         if self.damaged.contains(&line) {
-            return Err(Fault::new("the text is not valid UTF-8: save the file in this encoding").at((line, line)));
+            return Err(Fault::new(NotText::CAUSE).at((line, line)));
         }
         Ok(())
     }
 }
 
-/// Decodes UTF-8 and UTF-16, with or without a byte-order mark, and with the line breaks of any system.
+/// Decodes a file with the line breaks of any system.
 pub(crate) fn decode(bytes: &[u8]) -> Result<Text, Fault> {
     if bytes.len() > MAX_SIZE {
         return Err(Fault::new(format!("the file has {} bytes, the maximum is {MAX_SIZE}", bytes.len())));
     }
-    let mut damaged = BTreeSet::new();
-    let text = match skep_units::utf16_units(bytes) {
-        Some(units) => String::from_utf16_lossy(&units),
-        None => {
-            let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
-            let lines = (1..).zip(bytes.split(|b| *b == b'\n'));
-            damaged.extend(lines.filter(|(_, line)| std::str::from_utf8(line).is_err()).map(|(number, _)| number));
-            String::from_utf8_lossy(bytes).into_owned()
-        }
-    };
+    let (text, damage) = decode_lossy(bytes);
     // Convert line breaks only if the whole file has those of another system. A single `\r\n` may be intended, as in a heredoc.
     let text = match text.find('\n') {
         Some(at) if text[..at].ends_with('\r') => text.replace("\r\n", "\n"),
         None => text.replace('\r', "\n"),
-        _ => text,
+        _ => text.into_owned(),
     };
+    let damaged = (1..).zip(text.split('\n')).filter(|(_, line)| line.contains(damage)).map(|(number, _)| number).collect();
     Ok(Text { text, damaged })
 }
 
@@ -73,8 +67,6 @@ mod tests {
             text.replace('\n', "\r").into_bytes(),
             wide(&format!("\u{feff}{text}"), u16::to_le_bytes),
             wide(&format!("\u{feff}{text}"), u16::to_be_bytes),
-            wide(text, u16::to_le_bytes),
-            wide(text, u16::to_be_bytes),
         ];
         for variant in variants {
             assert_eq!(lines(&variant), ["FROM é", "RUN x"], "{variant:x?}");
@@ -87,7 +79,8 @@ mod tests {
         let text = decode(b"# caf\xe9\nRUN \xe9\n").expect("decodes");
         assert_eq!(text.check(1).expect_err("damaged").lines, Some((1, 1)));
         assert!(text.check(3).is_ok());
-        assert_eq!(text.check(2).expect_err("damaged").message, "the text is not valid UTF-8: save the file in this encoding");
+        assert_eq!(text.check(2).expect_err("damaged").message, "the file is not UTF-8 text: save it as UTF-8");
+        assert!(decode(b"F\0R\0O\0M\0").expect("decodes").check(1).is_err(), "UTF-16 without a byte order mark");
     }
 
     #[test]

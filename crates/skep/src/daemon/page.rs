@@ -65,7 +65,7 @@ fn hostname() -> String {
 
 /// Returns the first certificate of a PEM file, in DER format.
 fn first_certificate(path: &Path) -> Result<Vec<u8>, String> {
-    let text = std::fs::read_to_string(path).map_err(|e| format!("read {}: {e}", path.display()))?;
+    let text = std::fs::read(path).map(skep_types::pem::normalize).map_err(|e| format!("read {}: {e}", path.display()))?;
     let all = certificates(&text).map_err(|e| format!("{}: {e}", path.display()))?;
     Ok(all.first().map(|der| der.to_vec()).unwrap_or_default())
 }

@@ -1,4 +1,4 @@
-//! The keys that version 0.1.0 took from a key file; see `skep_types::migrations`.
+//! The keys that earlier versions took from a key file; see `skep_types::migrations`.
 
 use super::{KEY, KeyFile, MIN_KEY, unquoted};
 
@@ -14,6 +14,17 @@ impl KeyFile {
         keys.retain(|key| *key != self.key);
         keys
     }
+}
+
+/// Adds the byte order mark that versions up to 0.3.0 did not require of UTF-16. The secret with such a key cannot be changed, and its
+/// scheduled backups must continue.
+pub(super) fn marked(content: &[u8]) -> Vec<u8> {
+    let mark: &[u8] = match content {
+        [1..=127, 0, ..] => b"\xff\xfe",
+        [0, 1..=127, ..] => b"\xfe\xff",
+        _ => b"",
+    };
+    [mark, content].concat()
 }
 
 /// Returns the key that `--key` of version 0.1.0 took from a file: all of its text.

@@ -46,8 +46,9 @@ impl ClientTls {
         };
         let config = match (cert, key) {
             (Some(cert), Some(key)) => {
-                let private_key = PrivateKeyDer::from_pem_file(key)
-                    .map_err(|e| format!("could not read X509 key pair: key {:?}: {e}", key.display()))?;
+                let fail = |e: &dyn std::fmt::Display| format!("could not read X509 key pair: key {:?}: {e}", key.display());
+                let pem = skep_types::pem::normalize(std::fs::read(key).map_err(|e| fail(&e))?);
+                let private_key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|e| fail(&e))?;
                 builder
                     .with_client_auth_cert(certificates(cert)?, private_key)
                     .map_err(|e| format!("could not use the client's certificate {:?}: {e}", cert.display()))?
@@ -67,8 +68,9 @@ impl ClientTls {
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let fail = |e: rustls::pki_types::pem::Error| format!("could not read certificate {:?}: {e}", path.display());
-    let all: Vec<_> = CertificateDer::pem_file_iter(path).map_err(fail)?.collect::<Result<_, _>>().map_err(fail)?;
+    let fail = |e: &dyn std::fmt::Display| format!("could not read certificate {:?}: {e}", path.display());
+    let pem = skep_types::pem::normalize(std::fs::read(path).map_err(|e| fail(&e))?);
+    let all: Vec<_> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>().map_err(|e| fail(&e))?;
     if all.is_empty() {
         Err(format!("could not read certificate {:?}: the file contains no certificate", path.display()))
     } else {

@@ -7,6 +7,7 @@ use serde_json::json;
 use crate::app::{App, Failure};
 use crate::config::auth;
 use crate::grammar::{Arity, Command, Matches};
+use crate::options::read_text;
 use crate::output::{note, print, warn};
 use crate::terminal;
 
@@ -51,9 +52,8 @@ fn credentials_from_flags(matches: &Matches) -> Result<(String, String), Failure
     if user.is_empty() {
         return Err(Failure::new("Must provide --username with --password-stdin"));
     }
-    let mut password = String::new();
-    let read = std::io::stdin().lock().take(MAX_PASSWORD).read_to_string(&mut password);
-    read.map_err(|e| Failure::new(format!("read the password from standard input: {e}")))?;
+    let read = read_text(std::io::stdin().take(MAX_PASSWORD));
+    let password = read.map_err(|e| Failure::new(format!("read the password from standard input: {e}")))?;
     let password = password.trim_end_matches(['\r', '\n']).to_owned();
     if password.is_empty() {
         return Err(Failure::new("password is empty"));

@@ -236,7 +236,7 @@ pub(super) fn pem(path: &str) -> Result<String, String> {
     if meta.is_file() && meta.len() > 1 << 20 {
         return Err(format!("{path}: not a PEM file: larger than 1 MiB"));
     }
-    std::fs::read_to_string(path).map_err(|e| format!("open {path}: {}", cause(&e)))
+    std::fs::File::open(path).and_then(crate::options::read_text).map_err(|e| format!("open {path}: {}", cause(&e)))
 }
 
 /// Sends a changed spec of the swarm to the daemon.

@@ -95,16 +95,15 @@ impl Trust {
             };
             match file.extension().and_then(|extension| extension.to_str()) {
                 Some("crt") => {
-                    let bytes = fs::read(file).map_err(failed)?;
-                    self.authorities.extend(Certificate::from_pem_bundle(&bytes).map_err(wrong)?);
+                    let pem = fs::read(file).map(skep_types::pem::normalize).map_err(failed)?;
+                    self.authorities.extend(Certificate::from_pem_bundle(pem.as_bytes()).map_err(wrong)?);
                     found = true;
                 }
                 Some("cert") => {
                     let key = partner("key", "client certificate (authorities have the extension .crt)")?;
-                    let mut bytes = fs::read(file).map_err(failed)?;
-                    bytes.push(b'\n');
-                    bytes.extend(fs::read(key).map_err(failed)?);
-                    self.own = Some(Identity::from_pem(&bytes).map_err(wrong)?);
+                    let certificate = fs::read(file).map(skep_types::pem::normalize).map_err(failed)?;
+                    let key = fs::read(key).map(skep_types::pem::normalize).map_err(failed)?;
+                    self.own = Some(Identity::from_pem((certificate + &key).as_bytes()).map_err(wrong)?);
                     found = true;
                 }
                 Some("key") => drop(partner("cert", "key of a client certificate")?),

@@ -31,8 +31,9 @@ const NOT_HTTPS: &[u8] =
 pub struct ServerTls(Arc<ServerConfig>);
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let fail = |e: rustls::pki_types::pem::Error| format!("could not read certificate {:?}: {e}", path.display());
-    let all: Vec<_> = CertificateDer::pem_file_iter(path).map_err(fail)?.collect::<Result<_, _>>().map_err(fail)?;
+    let fail = |e: &dyn std::fmt::Display| format!("could not read certificate {:?}: {e}", path.display());
+    let pem = skep_types::pem::normalize(std::fs::read(path).map_err(|e| fail(&e))?);
+    let all: Vec<_> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>().map_err(|e| fail(&e))?;
     if all.is_empty() { Err(format!("{:?} contains no certificate", path.display())) } else { Ok(all) }
 }
 
@@ -62,7 +63,8 @@ impl ServerTls {
         let fail = |e: &dyn std::fmt::Display| {
             format!("could not load X509 key pair (cert: {:?}, key: {:?}): {e}", cert.display(), key.display())
         };
-        let private_key = PrivateKeyDer::from_pem_file(key).map_err(|e| fail(&e))?;
+        let pem = skep_types::pem::normalize(std::fs::read(key).map_err(|e| fail(&e))?);
+        let private_key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|e| fail(&e))?;
         let config = builder.with_single_cert(certificates(cert)?, private_key).map_err(|e| fail(&e))?;
         Ok(Self(Arc::new(config)))
     }

@@ -46,7 +46,8 @@ fn seccomp(text: Option<String>) -> Result<Seccomp, String> {
         None | Some(Seccomp::BUILTIN) => Ok(Seccomp::Default),
         Some("unconfined") => Ok(Seccomp::Unconfined),
         Some(path) => {
-            let profile = std::fs::read_to_string(path).map_err(|e| format!("opening seccomp profile failed: {e}"))?;
+            let profile = std::fs::read(path).and_then(|bytes| Ok(skep_units::encoding::decode(&bytes)?));
+            let profile = profile.map_err(|e| format!("opening seccomp profile failed: {e}"))?;
             serde_json::from_str::<serde_json::Map<String, Value>>(&profile)
                 .map_err(|e| format!("decoding seccomp profile failed: {e}"))?;
             Ok(Seccomp::Custom(profile))

@@ -1,4 +1,4 @@
-//! Reads `daemon.json`: its text encoding, its syntax, and the names and kinds of its keys.
+//! Reads `daemon.json`: its syntax, and the names and kinds of its keys.
 
 use serde_json::{Map, Value};
 
@@ -7,18 +7,6 @@ use super::values::shown;
 
 /// Key whose object contains other keys.
 const PROXIES: &str = "proxies";
-
-/// Returns the text of a file in UTF-8 or UTF-16, without its byte-order mark. Editors on Windows write both.
-fn decode(bytes: &[u8]) -> Result<String, String> {
-    if let Some(units) = skep_units::utf16_units(bytes) {
-        return String::from_utf16(&units).map_err(|_| "the text is not valid UTF-16".to_owned());
-    }
-    let text = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
-    std::str::from_utf8(text).map(str::to_owned).map_err(|e| {
-        let line = text[..e.valid_up_to()].iter().filter(|b| **b == b'\n').count() + 1;
-        format!("line {line} is not UTF-8 text: save the file in this encoding")
-    })
-}
 
 /// Returns the reason for a syntax error, with a hint for common mistakes.
 fn syntax_error(text: &str, error: &serde_json::Error) -> String {
@@ -104,7 +92,7 @@ fn checked(key: &str, kind: ValueForm, value: Value) -> Result<Value, String> {
 /// # Errors
 /// The reason names the line of a syntax error, or the key.
 pub(super) fn parse(bytes: &[u8]) -> Result<Vec<(&'static ConfigOption, Value)>, String> {
-    let text = decode(bytes)?;
+    let text = skep_units::encoding::decode(bytes).map_err(|e| e.to_string())?;
     if text.trim().is_empty() {
         return Ok(Vec::new());
     }
@@ -149,13 +137,13 @@ mod tests {
             [&b"\xef\xbb\xbf"[..], text.as_bytes()].concat(),
             wide(b"\xff\xfe", u16::to_le_bytes),
             wide(b"\xfe\xff", u16::to_be_bytes),
-            wide(b"", u16::to_le_bytes),
-            wide(b"", u16::to_be_bytes),
         ] {
             let settings = parse(&bytes).expect("read");
             assert_eq!(settings[0].1, serde_json::json!(["ort=Köln"]), "{bytes:?}");
         }
-        assert!(parse(b"{\n\"labels\": [\"ort=K\xf6ln\"]}").expect_err("Latin-1").starts_with("line 2 is not UTF-8 text"));
+        assert!(
+            parse(b"{\n\"labels\": [\"ort=K\xf6ln\"]}").expect_err("Latin-1").starts_with("line 2: the file is not UTF-8 text")
+        );
         for empty in ["", " \n", "\u{feff}"] {
             assert_eq!(parse(empty.as_bytes()).expect("an empty file").len(), 0);
         }

@@ -28,8 +28,9 @@ fn is_private(path: &Path, name: &str) -> bool {
     let mut start = Vec::new();
     // The build reports files that cannot be read.
     let _ = File::open(path).and_then(|file| file.take(MAX_READ).read_to_end(&mut start));
+    let (start, _) = skep_units::encoding::decode_lossy(&start);
     // `skep protect` writes the second kind into the directory of the project.
-    ["PRIVATE KEY-----", "SKEP_BACKUP_KEY="].iter().any(|mark| String::from_utf8_lossy(&start).contains(mark))
+    ["PRIVATE KEY-----", "SKEP_BACKUP_KEY="].iter().any(|mark| start.contains(mark))
 }
 
 /// Returns the private files below `root` that `choose` takes, relative to it.

@@ -286,7 +286,7 @@ pub(crate) fn security(config: &mut Value, options: &[String]) -> Result<(), Fai
                 let failed = |e: &dyn std::fmt::Display| {
                     Failure::with_code(125, format!("opening seccomp profile ({file}) failed: {e}"))
                 };
-                let text = std::fs::read_to_string(file).map_err(|e| failed(&e))?;
+                let text = std::fs::File::open(file).and_then(crate::options::read_text).map_err(|e| failed(&e))?;
                 let profile: Value = serde_json::from_str(&text).map_err(|e| failed(&e))?;
                 out.push(format!("seccomp={profile}"));
             }

@@ -116,7 +116,7 @@ pub(in crate::commands) fn access(
     let bundle = or_variable(file.ca_bundle, &["AWS_CA_BUNDLE"]);
     if !bundle.is_empty() {
         // The daemon may be on another host.
-        let read = std::fs::read_to_string(&bundle);
+        let read = std::fs::File::open(&bundle).and_then(crate::options::read_text);
         store.ca_bundle = read.map_err(|e| Failure::new(format!("read AWS_CA_BUNDLE {bundle}: {}", cause(&e))))?;
     }
     Ok(body)
