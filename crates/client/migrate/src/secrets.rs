@@ -9,6 +9,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{OFlags, fstat, major, minor};
+use skep_archive::mounts::{self, MountEntry};
 
 use super::tree::at;
 
@@ -27,17 +28,11 @@ pub(super) struct SecretPlace {
 }
 
 /// Finds secrets in a process's list of mounts.
-pub(super) fn in_mounts<'a>(mounts: &'a str, process: &'a str) -> impl Iterator<Item = (String, SecretPlace)> + 'a {
-    mounts.lines().filter_map(move |line| {
-        let (mount, system) = line.split_once(" - ")?;
-        let mut fields = mount.split(' ').skip(2);
-        let (device, root, path) = (fields.next()?, fields.next()?, fields.next()?);
-        let id = root.strip_prefix('/')?;
+pub(super) fn in_mounts(mounts: Vec<MountEntry>, process: &str) -> impl Iterator<Item = (String, SecretPlace)> {
+    mounts.into_iter().filter(|mount| mount.kind == "tmpfs").filter_map(|mount| {
+        let id = mount.root.to_str()?.strip_prefix('/')?;
         let is_id = id.len() == ID_LENGTH && id.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
-        // A backslash stands for characters that the list cannot contain. The secret may be mounted elsewhere, too.
-        let is_found = is_id && system.starts_with("tmpfs ") && !path.contains('\\');
-        is_found
-            .then(|| (id.to_owned(), SecretPlace { process: process.to_owned(), path: path.into(), device: device.to_owned() }))
+        is_id.then(|| (id.to_owned(), SecretPlace { process: process.to_owned(), path: mount.point, device: mount.device }))
     })
 }
 
@@ -48,9 +43,9 @@ pub(super) fn places() -> BTreeMap<String, Vec<SecretPlace>> {
         let process = process.file_name().to_string_lossy().into_owned();
         if process.bytes().all(|byte| byte.is_ascii_digit())
             // A process may have ended since.
-            && let Ok(mounts) = std::fs::read_to_string(Path::new("/proc").join(&process).join("mountinfo"))
+            && let Ok(mounts) = mounts::of(&process)
         {
-            for (id, place) in in_mounts(&mounts, &process) {
+            for (id, place) in in_mounts(mounts, &process) {
                 found.entry(id).or_default().push(place);
             }
         }
@@ -87,9 +82,10 @@ mod tests {
                       214 191 0:59 /25wkhkx5784ouyay3u174ssie /run/a\\040b ro - tmpfs tmpfs ro\n\
                       215 191 8:1 /35wkhkx5784ouyay3u174ssie /data rw - ext4 /dev/sda rw\n\
                       216 191 0:60 /short /data rw - tmpfs tmpfs rw\nodd\n";
-        let place = SecretPlace { process: "7".to_owned(), path: "/run/secrets/pw".into(), device: "0:59".to_owned() };
-        let found: Vec<_> = in_mounts(mounts, "7").collect();
-        assert_eq!(found, [("15wkhkx5784ouyay3u174ssie".to_owned(), place)]);
+        let place = |path: &str| SecretPlace { process: "7".to_owned(), path: path.into(), device: "0:59".to_owned() };
+        let found: Vec<_> = in_mounts(mounts::parse(mounts.as_bytes()), "7").collect();
+        let expected = [("15wkhkx5784ouyay3u174ssie", "/run/secrets/pw"), ("25wkhkx5784ouyay3u174ssie", "/run/a b")];
+        assert_eq!(found, expected.map(|(id, path)| (id.to_owned(), place(path))));
     }
 
     #[test]

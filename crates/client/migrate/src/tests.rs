@@ -259,7 +259,8 @@ fn services_need_a_swarm_their_secrets_and_permission_to_start() {
     // A secret that can be read is created before the service.
     let mut readable = Inventory { services: docker.services.clone(), ..Inventory::default() };
     readable.secrets = vec![json!({"ID": "s1", "Spec": {"Name": "password"}}), json!({"ID": "s2", "Spec": {"Name": "idle"}})];
-    let place = secrets::in_mounts("1 1 0:1 /15wkhkx5784ouyay3u174ssie /a ro - tmpfs a ro", "1").next().unwrap().1;
+    let mounts = skep_archive::mounts::parse(b"1 1 0:1 /15wkhkx5784ouyay3u174ssie /a ro - tmpfs a ro");
+    let place = secrets::in_mounts(mounts, "1").next().unwrap().1;
     readable.secret_places = Some([("s1".to_owned(), vec![place])].into());
     let plan = ImportPlan::new(&readable, &skep, true);
     assert_eq!(plan.status(ImportKind::Secret, "password"), Some(&Status::Missing));

@@ -2,7 +2,6 @@
 
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
-use std::os::unix::ffi::OsStringExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -97,32 +96,11 @@ fn is_alive(stat: &str) -> bool {
     !has_ended || fields.nth(16).is_some_and(|threads| threads != "0" && threads != "1")
 }
 
-/// Returns the mount points in a table of /proc/PID/mountinfo, which shows spaces and other special characters as octal
-/// numbers.
-fn mount_points(table: &[u8]) -> Vec<PathBuf> {
-    let decode = |field: &[u8]| {
-        let (mut out, mut rest) = (Vec::new(), field);
-        while let [first, after @ ..] = rest {
-            let digits = after.get(..3).filter(|_| *first == b'\\').and_then(|d| std::str::from_utf8(d).ok());
-            if let Some(byte) = digits.and_then(|d| u8::from_str_radix(d, 8).ok()) {
-                out.push(byte);
-                rest = &after[3..];
-            } else {
-                out.push(*first);
-                rest = after;
-            }
-        }
-        PathBuf::from(OsString::from_vec(out))
-    };
-    table.split(|b| *b == b'\n').filter_map(|line| line.split(|b| *b == b' ').nth(4)).map(decode).collect()
-}
-
 /// Returns the mount points at or below a directory in this mount namespace, deepest first.
 #[must_use]
 pub fn mounts_below(dir: &Path) -> Vec<PathBuf> {
-    let table = std::fs::read("/proc/self/mountinfo").unwrap_or_default();
-    let mut points = mount_points(&table);
-    points.retain(|point| point.starts_with(dir));
+    let mounts = skep_archive::mounts::of("self").unwrap_or_default();
+    let mut points: Vec<_> = mounts.into_iter().map(|mount| mount.point).filter(|point| point.starts_with(dir)).collect();
     points.sort_by_key(|point| std::cmp::Reverse(point.as_os_str().len()));
     points
 }
@@ -174,12 +152,5 @@ mod tests {
         child.wait().expect("ended");
         std::fs::remove_file(&program).expect("removed");
         assert!(alive && !any_alive(&[pid]));
-    }
-
-    #[test]
-    fn mount_points_may_have_any_characters() {
-        let table = b"1 0 0:1 / /a\\040b rw - tmpfs x rw\n2 0 0:1 / /\xff\\134 rw - tmpfs x rw\nodd\n";
-        let expected = [b"/a b".to_vec(), b"/\xff\\".to_vec()].map(|b| PathBuf::from(OsString::from_vec(b)));
-        assert_eq!(mount_points(table), expected);
     }
 }

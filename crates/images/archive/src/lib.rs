@@ -26,6 +26,8 @@ pub mod local;
 #[cfg(target_os = "linux")]
 mod metadata;
 #[cfg(target_os = "linux")]
+pub mod mounts;
+#[cfg(target_os = "linux")]
 mod pack;
 #[cfg(target_os = "linux")]
 pub mod pass;

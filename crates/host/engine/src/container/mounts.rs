@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use skep_archive::mounts::{self, MountEntry};
 use skep_host_api::shim::{FilesMount, PartMount};
 use skep_types::container::{ContainerConfig, CreateContainer, HostConfig, MountPoint};
 use skep_types::path;
@@ -208,7 +209,7 @@ impl Engine {
         if chosen.peek().is_none() {
             return Ok(());
         }
-        let table = std::fs::read_to_string("/proc/self/mountinfo").map_err(|e| internal("read the mounts of this host", e))?;
+        let table = mounts::of("self").map_err(|e| internal("read the mounts of this host", e))?;
         chosen.try_for_each(|m| {
             let source = std::fs::canonicalize(&m.source).unwrap_or_else(|_| PathBuf::from(&m.source));
             check_shared(&table, &source, &m.propagation).map_err(invalid)
@@ -269,35 +270,16 @@ fn propagation(has_own_mounts: bool, has_data: bool, given: &str, source: &str) 
 
 /// Checks that the mount with `source` has the propagation that a bind mount needs. `table` is the kernel's list of mounts. The
 /// error texts are Docker's.
-fn check_shared(table: &str, source: &Path, expected: &str) -> std::result::Result<(), String> {
-    let (accepted, name): (&[&str], _) = match expected.trim_start_matches('r') {
-        "shared" => (&["shared:"], "shared"),
-        "slave" => (&["shared:", "master:"], "shared or slave"),
+fn check_shared(table: &[MountEntry], source: &Path, expected: &str) -> std::result::Result<(), String> {
+    // Of several mounts on one directory, this takes the last, which hides the others.
+    let above = table.iter().filter(|mount| source.starts_with(&mount.point));
+    let Some(mount) = above.max_by_key(|mount| mount.point.as_os_str().len()) else { return Ok(()) };
+    let name = match expected.trim_start_matches('r') {
+        "shared" if !mount.is_shared => "shared",
+        "slave" if !mount.is_shared && !mount.is_slave => "shared or slave",
         _ => return Ok(()),
     };
-    let mut found: Option<(PathBuf, bool)> = None;
-    for line in table.lines() {
-        let words: Vec<&str> = line.split(' ').collect();
-        let Some(at) = words.get(4).map(|at| PathBuf::from(unescape(at))) else { continue };
-        let is_accepted = words.iter().skip(6).take_while(|w| **w != "-").any(|w| accepted.iter().any(|a| w.starts_with(a)));
-        // A later mount on the same directory hides the earlier one.
-        if source.starts_with(&at) && found.as_ref().is_none_or(|(best, _)| at.starts_with(best)) {
-            found = Some((at, is_accepted));
-        }
-    }
-    match found {
-        Some((at, false)) => {
-            Err(format!("path {} is mounted on {} but it is not a {name} mount", source.display(), at.display()))
-        }
-        _ => Ok(()),
-    }
-}
-
-/// Decodes a path in the kernel's list of mounts, where special characters are octal numbers.
-fn unescape(path: &str) -> String {
-    [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")]
-        .into_iter()
-        .fold(path.to_owned(), |text, (code, character)| text.replace(code, character))
+    Err(format!("path {} is mounted on {} but it is not a {name} mount", source.display(), mount.point.display()))
 }
 
 /// A value of `-v`: `source:target[:options]`.
@@ -518,7 +500,7 @@ mod tests {
     fn propagation_needs_a_shared_mount_on_the_host() {
         let table = "22 1 254:0 / / rw shared:1 - ext4 /dev/vda rw\n\
                      30 22 0:30 / /mnt/a\\040b rw - tmpfs t rw\n31 22 0:31 / /srv rw master:1 - tmpfs t rw\n";
-        let check = |source: &str, expected: &str| check_shared(table, Path::new(source), expected);
+        let check = |source: &str, expected: &str| check_shared(&mounts::parse(table.as_bytes()), Path::new(source), expected);
         assert_eq!(check("/home", "rshared"), Ok(()));
         let text = "path /mnt/a b/c is mounted on /mnt/a b but it is not a shared mount";
         assert_eq!(check("/mnt/a b/c", "shared"), Err(text.to_owned()));

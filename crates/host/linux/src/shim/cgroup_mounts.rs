@@ -11,12 +11,11 @@ use rustix::mount::{
     MountFlags, MoveMountFlags, OpenTreeFlags, UnmountFlags, mount, mount_remount, move_mount, open_tree, unmount,
 };
 use serde_json::Value;
+use skep_archive::mounts::{self, MountEntry};
 
 use crate::cgroup;
 
 const ROOT: &str = "/sys/fs/cgroup";
-/// Options of a hierarchy that do not identify it.
-const OTHER_OPTIONS: [&str; 5] = ["rw", "ro", "xattr", "clone_children", "noprefix"];
 
 /// A hierarchy of the host.
 #[derive(Debug, PartialEq, Eq)]
@@ -52,14 +51,14 @@ impl CgroupMounts {
         let mounts = spec["mounts"].as_array_mut()?;
         let taken = mounts.remove(mounts.iter().position(|mount| mount["type"] == "cgroup")?);
         let is_writable = taken["options"].as_array().is_some_and(|options| options.iter().any(|o| o == "rw"));
-        let read = |name: &str| fs::read_to_string(Path::new("/proc/self").join(name)).unwrap_or_default();
+        let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
         let link = |entry: fs::DirEntry| {
             let target = fs::read_link(entry.path()).ok()?;
             Some((entry.file_name().into_string().ok()?, target.into_os_string().into_string().ok()?))
         };
         let group = spec["linux"]["cgroupsPath"].as_str().map(str::to_owned).filter(|_| !has_own_root);
         Some(Self {
-            hierarchies: hierarchies(&read("mountinfo"), &read("cgroup")),
+            hierarchies: hierarchies(&mounts::of("self").unwrap_or_default(), &groups),
             links: fs::read_dir(ROOT).into_iter().flatten().flatten().filter_map(link).collect(),
             group,
             is_writable,
@@ -100,26 +99,18 @@ impl CgroupMounts {
     }
 }
 
-/// Returns the hierarchies in a table of `/proc/PID/mountinfo`. `groups` is the process's `/proc/PID/cgroup`.
-fn hierarchies(table: &str, groups: &str) -> Vec<Hierarchy> {
-    let inherited = |controllers: &str| {
+/// Returns the hierarchies among the mounts of a process. `groups` is its `/proc/PID/cgroup`, which names the controllers of each.
+fn hierarchies(table: &[MountEntry], groups: &str) -> Vec<Hierarchy> {
+    let one = |mount: &MountEntry| {
+        let name = mount.point.to_str()?.strip_prefix(ROOT)?.strip_prefix('/')?.to_owned();
         let mut groups = groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
-        groups.find(|(found, _)| *found == controllers).map(|(_, group)| group.to_owned()).unwrap_or_default()
-    };
-    let one = |line: &str| {
-        let (mount, filesystem) = line.split_once(" - ")?;
-        let name = mount.split(' ').nth(4)?.strip_prefix(ROOT)?.strip_prefix('/')?.to_owned();
-        let mut fields = filesystem.split(' ');
-        let (kind, options) = (fields.next()?, fields.nth(1)?);
-        let is_other = |option: &&str| OTHER_OPTIONS.contains(option) || option.starts_with("release_agent=");
-        let controllers: Vec<&str> = options.split(',').filter(|option| !is_other(option)).collect();
-        let controllers = controllers.join(",");
-        let inherited = inherited(&controllers);
-        (kind == "cgroup" && !name.contains('/')).then_some(Hierarchy { name, controllers, inherited })
+        let (controllers, inherited) = groups.find(|(names, _)| names.split(',').all(|name| mount.options.contains(name)))?;
+        let is_hierarchy = mount.kind == "cgroup" && !name.contains('/');
+        is_hierarchy.then(|| Hierarchy { name, controllers: controllers.to_owned(), inherited: inherited.to_owned() })
     };
     // A later mount at the same place hides the earlier one.
     let by_name: std::collections::BTreeMap<_, _> =
-        table.lines().filter_map(one).map(|found| (found.name.clone(), found)).collect();
+        table.iter().filter_map(one).map(|found| (found.name.clone(), found)).collect();
     by_name.into_values().collect()
 }
 
@@ -136,7 +127,8 @@ mod tests {
 33 30 0:29 / /sys/fs/cgroup/unified rw,nosuid - cgroup2 cgroup2 rw
 ";
         // Some nested hosts mount all of them twice.
-        let found = hierarchies(&table.repeat(2), "9:name=systemd:/system.slice\n1:cpu,cpuacct:/\n0::/\n");
+        let found =
+            hierarchies(&mounts::parse(table.repeat(2).as_bytes()), "9:name=systemd:/system.slice\n1:cpu,cpuacct:/\n0::/\n");
         let shown: Vec<_> = found.iter().map(|h| [h.name.as_str(), &h.controllers, &h.inherited]).collect();
         assert_eq!(shown, [["cpu,cpuacct", "cpu,cpuacct", "/"], ["systemd", "name=systemd", "/system.slice"]]);
     }

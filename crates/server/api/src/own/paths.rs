@@ -2,13 +2,14 @@
 
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use axum::Json;
 use axum::extract::State;
 use axum::response::IntoResponse;
 use serde::Deserialize;
 use skep_archive::Directory;
+use skep_archive::mounts::{self, MountEntry};
 use skep_own_api::volumes::HostPath;
 use skep_types::control::Code;
 use skep_types::directory::{DirectoryId, MAX_PATH, Unfit, belongs_to_host, is_placeholder};
@@ -82,8 +83,7 @@ fn fit(path: &Path, data_root: &Path) -> std::io::Result<Result<Option<Directory
     if is_of_host || real.starts_with(&data_root) || data_root.starts_with(&real) {
         return Ok(Err(Unfit::OfHost));
     }
-    let mounts = std::fs::read("/proc/self/mountinfo")?;
-    if let Some(unfit) = unfit_mounts(&String::from_utf8_lossy(&mounts), &real) {
+    if let Some(unfit) = unfit_mounts(&mounts::of("self")?, &real) {
         return Ok(Err(unfit));
     }
     let (inode, born) = dir.identity()?;
@@ -91,13 +91,12 @@ fn fit(path: &Path, data_root: &Path) -> std::io::Result<Result<Option<Directory
 }
 
 /// Checks the file system of a path, and those below it.
-fn unfit_mounts(mountinfo: &str, path: &Path) -> Option<Unfit> {
+fn unfit_mounts(table: &[MountEntry], path: &Path) -> Option<Unfit> {
     let mut own = None;
-    for line in mountinfo.lines() {
-        let point = PathBuf::from(line.split(' ').nth(4).unwrap_or_default().replace("\\040", " "));
-        if path.starts_with(&point) {
+    for MountEntry { point, kind, .. } in table {
+        if path.starts_with(point) {
             // A later mount covers an earlier one.
-            own = line.split(" - ").nth(1).and_then(|rest| rest.split(' ').next());
+            own = Some(kind.as_str());
         } else if point.starts_with(path) {
             return Some(Unfit::HasMounts);
         }
@@ -125,7 +124,8 @@ mod tests {
     #[test]
     fn shared_file_systems_and_directories_with_mounts_are_unfit() {
         let table = "1 0 8:1 / / rw - ext4 /dev/sda rw\n2 1 0:9 / /mnt/my\\040nas rw - nfs4 nas:/ rw\n3 1 8:2 / /srv/a/disk rw - xfs /dev/sdb rw";
-        let found = ["/data", "/mnt/my nas/db", "/srv/a", "/srv/a/disk"].map(|path| unfit_mounts(table, Path::new(path)));
+        let table = mounts::parse(table.as_bytes());
+        let found = ["/data", "/mnt/my nas/db", "/srv/a", "/srv/a/disk"].map(|path| unfit_mounts(&table, Path::new(path)));
         assert_eq!(found, [None, Some(Unfit::FileSystem), Some(Unfit::HasMounts), None]);
     }
 
