@@ -69,7 +69,11 @@ const GUARDS: &[Guard] = &[
         except: &[],
         instead: "`skep_archive::ArchiveReader`, which limits the names in memory",
     },
-    Guard { call: "SEC_WEBSOCKET_ACCEPT", within: &["crates/"], except: &[WEBSOCKET], instead: ACCEPT },
+    Guard { call: "SEC_WEBSOCKET_ACCEPT", within: &["crates/"], except: &[], instead: ACCEPT },
+    // The ways in which tungstenite accepts WebSockets.
+    Guard { call: "handshake::server", within: &["crates/"], except: &[WEBSOCKET], instead: ACCEPT },
+    Guard { call: "Role::Server", within: &["crates/server/"], except: &[WEBSOCKET], instead: ACCEPT },
+    Guard { call: "tungstenite::accept", within: &["crates/"], except: &[], instead: ACCEPT },
     // The type with which axum accepts WebSockets.
     Guard { call: "WebSocketUpgrade", within: &["crates/"], except: &[], instead: ACCEPT },
 ];
@@ -187,7 +191,7 @@ mod tests {
 
     #[test]
     fn websockets_are_accepted_in_one_place() {
-        let text = "//! A.\nfn f(socket: WebSocketUpgrade) {}\nconst A: HeaderName = header::SEC_WEBSOCKET_ACCEPT;\n";
+        let text = "//! A.\nfn f(socket: WebSocketUpgrade) {}\nuse tungstenite::handshake::server::create_response;\n";
         assert_eq!(super::check("crates/server/api/src/own/shell.rs", text).len(), 2);
         assert_eq!(super::check(super::WEBSOCKET, text).len(), 1);
     }

@@ -41,8 +41,7 @@ impl WebSocket {
     pub fn try_open(bed: &Testbed, host: &str, path: &str) -> Result<Self, String> {
         let socket = bed.host(host).socket(&bed.playground.place);
         let mut stream = UnixStream::connect(&socket).unwrap_or_else(|e| panic!("connect to {}: {e}", socket.display()));
-        let head =
-            "Host: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAA";
+        let head = "Host: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==";
         write!(stream, "GET {path} HTTP/1.1\r\n{head}\r\nSec-WebSocket-Protocol: skep\r\n\r\n").expect("request sent");
         stream.set_read_timeout(Some(LONG)).expect("a valid time limit");
         let mut answer = Vec::new();

@@ -1,4 +1,4 @@
-//! Fuzz targets for what containers and browsers send: DNS and WebSockets.
+//! The fuzz target for what containers send: DNS.
 
 /// Max size of a response over UDP for clients that announce none.
 const PLAIN_UDP: usize = 512;
@@ -15,11 +15,4 @@ pub(crate) fn dns(bytes: &[u8]) {
         let has_additional = bytes.get(10..12).is_some_and(|count| count != [0, 0]);
         assert!(!is_udp || has_additional || response.len() <= PLAIN_UDP, "{} bytes over UDP", response.len());
     }
-}
-
-pub(crate) fn websocket(bytes: &[u8]) {
-    let (stream, messages) = skep_api::fuzz::websocket(bytes);
-    assert!(stream.len() <= bytes.len());
-    // Messages end earlier, at text that is not UTF-8.
-    assert!(stream.starts_with(&messages), "the two kinds of WebSockets have read different data");
 }

@@ -197,16 +197,6 @@ pub const TARGETS: &[Target] = &[
         words: &["\0", "\u{3}web", "\u{3}net", "\u{3}ip6\u{4}arpa", "\u{1}f", "\0\u{1c}", "\0\u{21}", "\0\u{29}", "\0\u{41}", "\0\u{1}", "?", "."],
     },
     Target {
-        name: "websocket",
-        run: sockets::websocket,
-        seeds: &[
-            b"\x81\x85\x37\xfa\x21\x3d\x7f\x9f\x4d\x51\x58\x88\x82\0\0\0\0\x03\xe8",
-            b"\x01\x82\0\0\0\0ab\x89\x81\0\0\0\0p\x80\x81\0\0\0\0c\x8a\x80\0\0\0\0",
-            b"\x82\xfe\0\x03\x01\x02\x03\x04abc\x82\xff\0\0\0\0\0\0\0\x01\0\0\0\0x",
-        ],
-        words: &["\0", "\0\0\0\0", "\u{1}", "\u{2}", "\u{8}", "\u{9}", "~", "\u{7f}", "\u{80}", "\u{ff}"],
-    },
-    Target {
         name: "heredoc",
         run: trees::heredoc,
         seeds: &[

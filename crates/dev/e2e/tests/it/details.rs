@@ -89,8 +89,7 @@ fn logs(bed: &Testbed) {
 fn websocket(bed: &Testbed, container: &str) {
     let mut stream = UnixStream::connect(bed.host(HOST).socket(&bed.playground.place)).expect("the daemon listens");
     stream.set_read_timeout(Some(LONG)).expect("a timeout");
-    let headers =
-        "Host: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAA";
+    let headers = "Host: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==";
     let path = format!("/containers/{container}/attach/ws?stream=1&stdin=1&stdout=1");
     write!(stream, "GET {path} HTTP/1.1\r\n{headers}\r\n\r\n").expect("sent");
     // A text message of three bytes with a mask of zeros.

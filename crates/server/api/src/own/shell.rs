@@ -138,7 +138,7 @@ async fn run(
 async fn send_output(mut output: ReadHalf<Box<dyn AgentConnection>>, browser: &mpsc::Sender<Message>) -> bool {
     let mut chunk = vec![0; CHUNK];
     while let Ok(n @ 1..) = output.read(&mut chunk).await {
-        if browser.send(Message::Binary(chunk[..n].to_vec())).await.is_err() {
+        if browser.send(Message::binary(chunk[..n].to_vec())).await.is_err() {
             return false;
         }
     }
@@ -153,19 +153,14 @@ async fn take_input(
     exec: &str,
 ) {
     while let Some(message) = browser.recv().await {
-        match message {
-            Message::Binary(bytes) => {
-                if input.write_all(&bytes).await.is_err() {
-                    // The shell has ended. Its last output is still being copied.
-                    std::future::pending::<()>().await;
-                }
+        if let Message::Text(text) = message {
+            if let Some(path) = resize_path(exec, &text) {
+                // The shell may have ended.
+                let _ = control.call(Method::POST, &path, &Value::Null).await;
             }
-            Message::Text(text) => {
-                if let Some(path) = resize_path(exec, &text) {
-                    // The shell may have ended.
-                    let _ = control.call(Method::POST, &path, &Value::Null).await;
-                }
-            }
+        } else if input.write_all(&message.into_data()).await.is_err() {
+            // The shell has ended. Its last output is still being copied.
+            std::future::pending::<()>().await;
         }
     }
 }

@@ -33,7 +33,12 @@ fn other_sites_are_refused(bed: &Testbed) {
     let own = format!("{}:{PORT}", bed.address("manager"));
     let socket = |host: &str, origin: &str| {
         let host = format!("Host: {host}");
-        let upgrade = ["Connection: Upgrade", "Upgrade: websocket", "Sec-WebSocket-Version: 13", "Sec-WebSocket-Key: AAAA"];
+        let upgrade = [
+            "Connection: Upgrade",
+            "Upgrade: websocket",
+            "Sec-WebSocket-Version: 13",
+            "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==",
+        ];
         let headers: Vec<&str> = [host.as_str(), origin].into_iter().filter(|h| !h.is_empty()).chain(upgrade).collect();
         status(bed, "GET /skep/v1/shell/plain", &headers)
     };
