@@ -6,7 +6,7 @@ use skep_types::health::HealthConfig;
 use skep_types::history::COMPOSE_LABEL;
 use skep_types::object::{Node, NodeState};
 use skep_types::spec::{Availability, FailureAction, PortConfig, Protocol, PublishMode, Role, UpdateOrder};
-use skep_types::stack_plan::{FileFacts, GivenSetting, Interruption, NodeFiles, PathFact, PlacementCause};
+use skep_types::stack_plan::{FileFacts, GivenSetting, Interruption, NodeFiles, Obstacle, PathFact, PlacementCause};
 
 use super::*;
 
