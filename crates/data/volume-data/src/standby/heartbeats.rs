@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use skep_engine::error::Code;
 use skep_engine_api::VolumeLink;
 use skep_task::lease::HEARTBEAT;
 use skep_types::MoveId;
@@ -59,17 +58,11 @@ async fn beat(link: Arc<dyn VolumeLink>, primaries: Vec<Arc<Primary>>, sent: Dur
 
 /// Returns the answers of a node to the heartbeats of some standbys.
 async fn ask(link: &dyn VolumeLink, ids: Vec<MoveId>) -> BTreeMap<MoveId, LeaseAnswer> {
-    if ids.len() > 1 {
-        match link.call(VolumeCall { id: MoveId::default(), request: VolumeRequest::Heartbeats(ids.clone()) }).await {
-            Ok(VolumeAnswer::Leases(answers)) => return answers,
-            // Version 0.2.0 needs a call for each standby.
-            Err(error) if error.code == Code::FailedPrecondition => {}
-            Ok(_) | Err(_) => return BTreeMap::new(),
-        }
+    if ids.is_empty() {
+        return BTreeMap::new();
     }
-    let single = async |id: MoveId| match link.call(VolumeCall { id, request: VolumeRequest::Heartbeat }).await {
-        Ok(VolumeAnswer::Lease(answer)) => Some((id, answer)),
-        Ok(_) | Err(_) => None,
-    };
-    join_all(ids.into_iter().map(single)).await.into_iter().flatten().collect()
+    match link.call(VolumeCall { id: MoveId::default(), request: VolumeRequest::Heartbeats(ids) }).await {
+        Ok(VolumeAnswer::Leases(answers)) => answers,
+        Ok(_) | Err(_) => BTreeMap::new(),
+    }
 }

@@ -208,6 +208,7 @@ impl Keeper {
     /// Answers a call of the primary.
     pub(super) async fn answer(self: &Arc<Self>, request: VolumeRequest) -> Result<VolumeAnswer> {
         match request {
+            // Only primaries of 0.3.0 send this.
             VolumeRequest::Heartbeat => Ok(VolumeAnswer::Lease(self.heartbeat())),
             VolumeRequest::Release => Ok(VolumeAnswer::Released(lock(&self.state).lease.release(self.now()))),
             VolumeRequest::Heartbeats(_) | VolumeRequest::Storage(_) | VolumeRequest::Needed => {
