@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use skep_types::userns::IdRange;
 use skep_types::volume::Filesystem;
 
-/// Version of the protocol. A daemon supports shims of the same and of the previous version.
+/// Version of the protocol. Shims of all releases have this one. A shim runs until its container ends, so it can outlive many upgrades.
 pub const PROTOCOL: u32 = 1;
 /// File name of [`ShimConfig`] in the bundle.
 pub const CONFIG_FILE: &str = "shim.json";
@@ -281,7 +281,7 @@ pub struct ExecRequest {
     /// Initial size of the terminal: rows, columns.
     #[serde(default)]
     pub console_size: Option<(u16, u16)>,
-    /// Shims of the previous release and other runtimes treat all values as [`Orphans::Unmanaged`].
+    /// Shims before 0.3.0 and other runtimes treat all values as [`Orphans::Unmanaged`].
     #[serde(default)]
     pub orphans: Orphans,
 }
@@ -439,8 +439,7 @@ pub enum Launch {
     Failed {
         /// Cause of the failure, for the user.
         message: String,
-        /// Class of the failure. Missing from shims of earlier releases.
-        #[serde(default)]
-        reason: Option<FailureReason>,
+        /// Class of the failure.
+        reason: FailureReason,
     },
 }

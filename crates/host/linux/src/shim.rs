@@ -118,14 +118,14 @@ fn detach_and_run(bundle: &Path) -> i32 {
         Ok(nix::unistd::ForkResult::Parent { .. }) => return 0,
         Ok(nix::unistd::ForkResult::Child) => {}
         Err(e) => {
-            report(&Launch::Failed { message: format!("fork the shim: {e}"), reason: Some(FailureReason::Other) });
+            report(&Launch::Failed { message: format!("fork the shim: {e}"), reason: FailureReason::Other });
             return 1;
         }
     }
     match run(bundle) {
         Ok(()) => 0,
         Err(e) => {
-            report(&Launch::Failed { message: e.message, reason: Some(e.reason) });
+            report(&Launch::Failed { message: e.message, reason: e.reason });
             1
         }
     }

@@ -149,7 +149,7 @@ impl Engine {
             .map_err(|e| internal(&format!("prepare container {}", container.id), e))?;
         let pid = match self.runtime.launch(&container.bundle, files).await {
             Ok(Launch::Ready { pid }) => pid,
-            Ok(Launch::Failed { message, reason }) => return Err(StartError::of_container(&message, reason)),
+            Ok(Launch::Failed { message, reason }) => return Err(StartError::of_container(&message, Some(reason))),
             Err(e) => return Err(internal(&format!("start the shim of container {}", container.id), e).into()),
         };
         container.attach_pending().await;

@@ -82,7 +82,7 @@ impl Engine {
         write_json(&container.bundle.join(CONFIG_FILE), &shim, false).map_err(failed)?;
         let pid = match self.runtime.launch(&container.bundle, &step.contents).await.map_err(failed)? {
             Launch::Ready { pid } => pid,
-            Launch::Failed { message, reason } => return Ok(not_started(message, reason)),
+            Launch::Failed { message, reason } => return Ok(not_started(message, Some(reason))),
         };
         let _ = container.note(|r| r.info.pid = pid);
         let mut attached = ShimConnection::open(&container.bundle).await.map_err(failed)?;
