@@ -1,4 +1,6 @@
-//! The upgrade from the first release, whose containers keep running under their old shims.
+//! All hosts are upgraded together from the first release. Their containers keep running under the old shims.
+
+mod mixed;
 
 use skep_e2e::testbed::{Testbed, binary};
 use skep_e2e::{missing, that, wait, web};
@@ -31,15 +33,6 @@ fn containers_of_the_first_release_are_taken_over() {
         });
     };
 
-    // A worker that is upgraded too early needs its session, or its tasks would run twice.
-    bed.stop_daemon("worker1");
-    bed.start_daemon_of("worker1", &binary());
-    await_upgrade("worker1");
-    wait("the logs of both tasks", || {
-        let logs = bed.d("manager", "service logs --raw web");
-        that(logs.out.matches("started").count() == 2, format!("{logs:?}"))
-    });
-
     HOSTS.iter().for_each(|host| bed.stop_daemon(host));
     HOSTS.iter().rev().for_each(|host| bed.start_daemon_of(host, &binary()));
     for host in HOSTS {
@@ -49,6 +42,10 @@ fn containers_of_the_first_release_are_taken_over() {
         assert_eq!(bed.d(host, &format!("exec {id} cat /w/index.html")).ok(), "up");
         assert_eq!(wait("the page", || web::get(&bed.address(host), 8080)), "up");
     }
+    wait("the logs of both tasks", || {
+        let logs = bed.d("manager", "service logs --raw web");
+        that(logs.out.matches("started").count() == 2, format!("{logs:?}"))
+    });
     assert_eq!(HOSTS.map(|host| bed.processes(host)), containers);
 
     let _ = bed.d("manager", "service rm web").ok();
