@@ -2,11 +2,10 @@
 //! commit, and has its data roots and the API's responses for their objects.
 
 mod data;
-mod databases;
-mod dry_run;
 mod format15;
+mod format19;
 mod long;
-mod mixed;
+mod upgrade;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -18,6 +17,7 @@ use skep_e2e::{Run, missing, that, wait, web};
 use skep_testkit::skip;
 
 const HOST: &str = "manager";
+const HOSTS: [&str; 3] = [HOST, "worker1", "worker2"];
 
 /// The data of a release.
 #[derive(Clone, Copy)]
@@ -32,12 +32,13 @@ const FORMAT_3: Release = Release { commit: "c32f792", written: 1_797_728_400 };
 const FORMAT_6: Release = Release { commit: "b285c94", written: 1_797_807_600 };
 const FORMAT_11: Release = Release { commit: "ef26a38", written: 1_798_282_800 };
 const FORMAT_15: Release = Release { commit: "549df71", written: 1_798_506_000 };
+const FORMAT_19: Release = Release { commit: "7901d73e", written: 1_799_152_860 };
 
 impl Release {
-    /// Starts the daemon at the time of the data. Returns `None` if this machine cannot do that.
-    fn start_daemon(self, bed: &Testbed) -> Option<()> {
+    /// Starts a daemon at the time of the data. Returns `None` if this machine cannot do that.
+    fn start_daemon(self, bed: &Testbed, host: &str) -> Option<()> {
         let now = std::time::UNIX_EPOCH.elapsed().expect("after 1970").as_secs();
-        let started = bed.start_daemon_with_clock(HOST, (self.written.cast_signed() - now.cast_signed()) / 60);
+        let started = bed.start_daemon_with_clock(host, (self.written.cast_signed() - now.cast_signed()) / 60);
         if started.is_none() {
             skip("needs libfaketime");
         }
@@ -106,6 +107,24 @@ fn unpack(archive: &Path, dir: &Path, options: &[&str]) {
     let _ = Run::of(&mut tar).ok();
 }
 
+/// Replaces the data roots of hosts with those of a playground. Their daemons stay stopped.
+fn unpack_hosts(bed: &Testbed, archive: &Path, hosts: &[&str]) {
+    for (host, number) in hosts.iter().zip(11..) {
+        unpack(archive, &empty_data_root(bed, host), &["--strip-components=2", &format!("./{host}")]);
+        // The hosts know each other by their addresses in the playground.
+        let namespace = format!("{}{host}", bed.playground.place.prefix);
+        let address = format!("10.88.77.{number}/24");
+        let _ = Run::of(Command::new("ip").args(["-n", &namespace, "address", "add", &address, "dev", "eth0"])).ok();
+    }
+}
+
+/// Creates an empty directory in /var/lib that only this isolated test sees.
+fn create_in_var_lib(dir: &str) {
+    let overlay = "mkdir /run/upper /run/work && mount -t overlay -o lowerdir=/var/lib,upperdir=/run/upper,workdir=/run/work lib /var/lib";
+    let _ = Run::of(Command::new("sh").args(["-c", overlay])).ok();
+    let _ = Run::of(Command::new("mount").args(["-t", "tmpfs", "-o", "X-mount.mkdir", "tmpfs", dir])).ok();
+}
+
 /// Reads a file with responses, whose data root was /var/lib/x. The files of the host stay there.
 fn read_moved(bed: &Testbed, file: &Path) -> Value {
     let root = bed.host(HOST).data_root(&bed.playground.place);
@@ -159,7 +178,7 @@ fn data_root_of_first_release_opens_completely() {
     }
     let bed = Testbed::bare(1, &[]);
     unpack(&folder(FORMAT_3.commit).join("data-root.tar.xz"), &empty_data_root(&bed, HOST), &[]);
-    let Some(()) = FORMAT_3.start_daemon(&bed) else { return };
+    let Some(()) = FORMAT_3.start_daemon(&bed, HOST) else { return };
     compare_objects(&bed, &folder(FORMAT_3.commit));
 
     // Older releases stored the history of stacks in configs.

@@ -9,7 +9,9 @@ use skep_e2e::testbed::Testbed;
 use skep_e2e::{Run, missing, that, wait, web};
 use skep_testkit::skip;
 
-use super::{FORMAT_6, FORMAT_11, FORMAT_15, HOST, Release, compare_objects, empty_data_root, lost, unpack};
+use super::{
+    FORMAT_6, FORMAT_11, FORMAT_15, HOST, HOSTS, Release, compare_objects, empty_data_root, lost, unpack, unpack_hosts,
+};
 
 /// Services that have no running task although they should.
 const NOT_RUNNING: [&str; 3] = ["crashing", "nowhere", "reserved"];
@@ -36,7 +38,7 @@ impl Released {
             "host-programs": {"users": ["root"], "paths": ["/usr/bin/sleep"]},
         });
         std::fs::write(bed.playground.place.run.join("daemon.json"), config.to_string()).expect("written");
-        release.start_daemon(&bed)?;
+        release.start_daemon(&bed, HOST)?;
         Some(Self { release, bed, expected })
     }
 
@@ -108,9 +110,9 @@ fn remove_fields(value: &mut Value, names: &[&str]) {
     }
 }
 
-/// Returns the content of the files `rows`.
-pub(super) fn thousand_rows() -> String {
-    (1..=1000).map(|row| row.to_string()).collect::<Vec<_>>().join("\n")
+/// Returns the content of a file `rows`.
+pub(super) fn rows(count: u32) -> String {
+    (1..=count).map(|row| row.to_string()).collect::<Vec<_>>().join("\n")
 }
 
 fn await_port(bed: &Testbed, port: u16) {
@@ -178,9 +180,9 @@ pub(super) fn check_format_11(host: &Released) {
 
     // Tasks find the files of their volumes, also new tasks, and those of a service that had none.
     let read = format!("cat {}/rows", host.mount_point("db"));
-    assert_eq!(host.exec("db", &read), thousand_rows());
+    assert_eq!(host.exec("db", &read), rows(1000));
     let _ = host.run("service update --quiet --force --update-monitor 1ms db").ok();
-    assert_eq!(host.exec("db", &read), thousand_rows());
+    assert_eq!(host.exec("db", &read), rows(1000));
     let _ = host.run("service scale -d slots=2").ok();
     bed.await_running(HOST, "slots", 2);
     let _ = host.run("service rollback -d app").ok();
@@ -218,13 +220,13 @@ fn locked_data_root_of_format_6_opens_with_its_key() {
 #[test]
 fn locked_data_root_of_format_11_opens_with_its_key() {
     let Some(host) = unlock(FORMAT_11) else { return };
-    assert_eq!(host.exec("db", &format!("cat {}/rows", host.mount_point("db"))), thousand_rows());
+    assert_eq!(host.exec("db", &format!("cat {}/rows", host.mount_point("db"))), rows(1000));
 }
 
 #[test]
 fn locked_data_root_of_format_15_opens_with_its_key() {
     let Some(host) = unlock(FORMAT_15) else { return };
-    assert_eq!(host.exec("db", "cat /d/rows"), thousand_rows());
+    assert_eq!(host.exec("db", "cat /d/rows"), rows(1000));
 }
 
 #[test]
@@ -238,15 +240,9 @@ pub(super) fn check_pair(release: Release, count: u8, check: impl FnOnce(&Testbe
         return skip(why);
     }
     let bed = Testbed::bare(count, &[]);
-    let hosts = &[(HOST, "10.88.77.11/24"), ("worker1", "10.88.77.12/24"), ("worker2", "10.88.77.13/24")][..usize::from(count)];
-    for &(host, address) in hosts {
-        let options = ["--strip-components=2", &format!("./{host}")];
-        unpack(&folder(release.commit).join("pair.tar.xz"), &empty_data_root(&bed, host), &options);
-        // The hosts know each other by their addresses in the playground.
-        let namespace = format!("{}{host}", bed.playground.place.prefix);
-        let _ = Run::of(Command::new("ip").args(["-n", &namespace, "address", "add", address, "dev", "eth0"])).ok();
-    }
-    hosts.iter().rev().for_each(|(host, _)| bed.start_daemon(host));
+    let hosts = &HOSTS[..usize::from(count)];
+    unpack_hosts(&bed, &folder(release.commit).join("pair.tar.xz"), hosts);
+    hosts.iter().rev().for_each(|host| bed.start_daemon(host));
     let run = |host: &str, line: &str| bed.skep(host, &line.split(' ').collect::<Vec<_>>());
     let rows_on = |host: &str, service: &str| {
         wait(&format!("{service} on {host}"), || {
@@ -255,7 +251,7 @@ pub(super) fn check_pair(release: Release, count: u8, check: impl FnOnce(&Testbe
             that(read.code == 0, &read.err).map(|()| read.out.trim_end().to_owned())
         })
     };
-    assert_eq!([rows_on("worker1", "db"), rows_on(HOST, "moved")], [thousand_rows(), thousand_rows()]);
+    assert_eq!([rows_on("worker1", "db"), rows_on(HOST, "moved")], [rows(1000), rows(1000)]);
     check(&bed);
 
     // The backup on the other node.
@@ -265,7 +261,7 @@ pub(super) fn check_pair(release: Release, count: u8, check: impl FnOnce(&Testbe
     let (store, key) = (store.display(), expected.join("backup.key"));
     let _ = run("worker1", &format!("volume restore moved --to {} --from {store} --key {}", restored.display(), key.display()))
         .ok();
-    assert_eq!(std::fs::read_to_string(restored.join("rows")).expect("restored").trim_end(), thousand_rows());
+    assert_eq!(std::fs::read_to_string(restored.join("rows")).expect("restored").trim_end(), rows(1000));
 
     // A further row shows that the standby continues its copy.
     let task = bed.await_running(HOST, "db", 1).remove(0);
@@ -278,5 +274,5 @@ pub(super) fn check_pair(release: Release, count: u8, check: impl FnOnce(&Testbe
         that(texts.any(|text| text.ends_with("1001\n")) && why.contains("its standby on manager is up to date"), why)
     });
     bed.power_off("worker1");
-    assert_eq!(rows_on(HOST, "db"), thousand_rows() + "\n1001");
+    assert_eq!(rows_on(HOST, "db"), rows(1000) + "\n1001");
 }

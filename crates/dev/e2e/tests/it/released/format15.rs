@@ -9,8 +9,8 @@ use skep_e2e::testbed::binary;
 use skep_e2e::{Run, is_isolated, missing, that, wait, web};
 use skep_testkit::skip;
 
-use super::data::{Released, check_format_6, check_format_11, check_pair, get, thousand_rows};
-use super::{FORMAT_15, HOST, lost, read_moved, unpack};
+use super::data::{Released, check_format_6, check_format_11, check_pair, get, rows};
+use super::{FORMAT_15, HOST, create_in_var_lib, lost, read_moved, unpack};
 
 /// The specs of some services name files below this directory.
 const HOST_FILES: &str = "/var/lib/x";
@@ -24,8 +24,8 @@ fn await_page(host: &Released, port: u16, expected: &str) {
 
 fn check_volumes(host: &Released) {
     host.compare("/skep/v1/swarm-volumes", "swarm-volumes.json", &[]);
-    assert_eq!(host.run("run --rm -v gone_data:/d busybox cat /d/rows").ok(), thousand_rows());
-    assert_eq!(host.exec("store_db", "cat /d/rows"), thousand_rows());
+    assert_eq!(host.run("run --rm -v gone_data:/d busybox cat /d/rows").ok(), rows(1000));
+    assert_eq!(host.exec("store_db", "cat /d/rows"), rows(1000));
     assert_eq!(host.exec("mapped", "stat -c %u:%g /d/rows"), "66000:7");
 }
 
@@ -91,10 +91,7 @@ fn data_root_of_format_15_opens_completely() {
     if !is_isolated() {
         return;
     }
-    // An overlay, so that the machine does not keep the new directory.
-    let overlay = "mkdir /run/upper /run/work && mount -t overlay -o lowerdir=/var/lib,upperdir=/run/upper,workdir=/run/work lib /var/lib";
-    let _ = Run::of(Command::new("sh").args(["-c", overlay])).ok();
-    let _ = Run::of(Command::new("mount").args(["-t", "tmpfs", "-o", "X-mount.mkdir", "tmpfs", HOST_FILES])).ok();
+    create_in_var_lib(HOST_FILES);
     unpack(&folder(FORMAT_15.commit).join("data-root.tar.xz"), Path::new(HOST_FILES), &["./host-files"]);
     let Some(host) = Released::start(FORMAT_15, "data-root.tar.xz") else { return };
     check_format_6(&host);
