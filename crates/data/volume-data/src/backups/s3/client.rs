@@ -90,13 +90,11 @@ pub(super) fn invalid(text: String) -> io::Error {
 
 /// Reads certificate authorities: PEM, or the path of a file with it.
 fn authorities(bundle: &str) -> io::Result<Vec<CertificateDer<'static>>> {
-    let file = match bundle {
+    let found: Result<Vec<_>, _> = match bundle {
         "" => return Ok(Vec::new()),
-        path if path.starts_with('/') => std::fs::read(path).map_err(rustls_pki_types::pem::Error::Io),
-        text => Ok(text.into()),
+        path if path.starts_with('/') => CertificateDer::pem_file_iter(path).and_then(Iterator::collect),
+        text => CertificateDer::pem_slice_iter(text.as_bytes()).collect(),
     };
-    let pem = file.map(skep_types::pem::normalize);
-    let found: Result<Vec<_>, _> = pem.and_then(|pem| CertificateDer::pem_slice_iter(pem.as_bytes()).collect());
     let cause = match found {
         Ok(found) if !found.is_empty() => return Ok(found),
         Ok(_) => "it has no certificate".to_owned(),
