@@ -25,7 +25,8 @@ pub(super) fn check(workspace: &Workspace) -> Result<Vec<String>, String> {
         }
     }
     for name in PURE {
-        let path = crate_dir(&workspace.root, name).ok_or_else(|| format!("the pure crate {name} is missing"))?.join("clippy.toml");
+        let path =
+            crate_dir(&workspace.root, name).ok_or_else(|| format!("the pure crate {name} is missing"))?.join("clippy.toml");
         let text = std::fs::read_to_string(&path).unwrap_or_default();
         for banned in
             ["std::collections::HashMap", "std::time::SystemTime::now", "std::time::Instant::now", "skep_types::clock::now"]

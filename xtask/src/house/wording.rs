@@ -5,8 +5,8 @@ const SEARCHES: [&str; 7] = ["contains", "starts_with", "ends_with", "strip_pref
 
 /// Code below `crates/` that reads texts which Skep cannot change.
 const FOREIGN: &[&str] = &[
-    // Earlier releases and their shims.
-    "base/types/src/reason/released.rs",
+    // Stored errors, and shims of earlier releases.
+    "base/types/src/reason/texts.rs",
     "host/engine/src/leases.rs",
     // Docker's texts, on which clients match.
     "server/api/src/error.rs",

@@ -69,7 +69,7 @@ pub(super) fn routes(root: &Path) -> Result<String, String> {
         sections += &format!("\n### {title}\n\n{description}\n\n- Callers: {callers}\n{details}");
     }
     // The body of each error can have this type.
-    types.link(&api.child("error"), &["Reason".to_owned()], Direction::Response)?;
+    types.link(&Module::of_crate("types").child("reason"), &["Reason".to_owned()], Direction::Response)?;
     Ok(format!("## Index\n\n{index}\n## Routes\n{sections}\n## Types\n{}", types.sections()?))
 }
 
@@ -216,7 +216,7 @@ mod tests {
             ("api/src/lib.rs", "mod things;"),
             ("api/src/router.rs", router),
             ("api/src/things.rs", HANDLERS),
-            ("api/src/error.rs", r#"#[serde(rename_all = "kebab-case")] enum Reason { NoLeader, Status(u16) }"#),
+            ("types/src/reason.rs", r#"#[serde(rename_all = "kebab-case")] enum Reason { NoLeader, Status(u16) }"#),
             ("api/src/keys/routes.rs", r#"fn router() -> Router { Router::new().route("/skep/v1/things", post(add)) }"#),
             ("api/src/server/viewer.rs", r#"const CALLS: &[Row] = &[(Method::GET, "/skep/v1/things", Hidden)];"#),
             ("own-api/src/lib.rs", TYPES),

@@ -378,15 +378,6 @@ impl ControlError {
     pub fn reason(&self) -> Option<Reason> {
         self.reason
     }
-
-    /// Returns the text without the prefix of gRPC, which only Docker's clients expect.
-    #[must_use]
-    pub fn plain(&self) -> &str {
-        match self.message.strip_prefix("rpc error: ").and_then(|rest| rest.split_once(" desc = ")) {
-            Some((_, plain)) => plain,
-            None => &self.message,
-        }
-    }
 }
 
 /// A task with everything that its node needs to run it.

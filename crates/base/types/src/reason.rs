@@ -1,5 +1,7 @@
 //! Causes of errors and waits on which code decides. They travel beside the text, so that better wording changes no behaviour.
 
+mod texts;
+
 use serde::{Deserialize, Serialize};
 
 /// The cause of a refused request.
@@ -28,13 +30,6 @@ pub enum Reason {
 }
 
 impl Reason {
-    /// Returns the reason in one of Docker's texts, which come without a type.
-    #[must_use]
-    pub fn of_docker(message: &str) -> Option<Self> {
-        let known = [("does not have a leader", Self::NoLeader), ("page not found", Self::NoSuchCall)];
-        known.into_iter().find(|(text, _)| message.contains(text)).map(|(_, reason)| reason)
-    }
-
     /// True if the request may succeed after the managers have elected a leader.
     #[must_use]
     pub fn is_election(self) -> bool {
@@ -60,18 +55,6 @@ pub enum Wait {
 }
 
 impl Wait {
-    /// Returns the wait of a pending task that has only a text: a task of Docker, or one that was stored before 0.3.0.
-    #[must_use]
-    pub fn of_text(error: &str) -> Self {
-        if error.starts_with("no suitable node") {
-            if error.contains("insufficient resources") { Self::Resources } else { Self::Node }
-        } else if error.starts_with("waiting for ") && error.contains(" its volume") {
-            if error.contains(", until ") { Self::VolumesOrTimeout } else { Self::Volumes }
-        } else {
-            Self::Other
-        }
-    }
-
     /// True if the task waits for the node with its volumes.
     #[must_use]
     pub fn is_for_volumes(self) -> bool {
