@@ -2,6 +2,8 @@
 //! the unlock key.
 
 use std::cmp::Ordering;
+use std::sync::Weak;
+use std::time::Duration;
 
 use skep_manager::{Manager, ManagerConfig, check_log, stored_tables};
 use skep_pki::{BackupHead, UnlockKey, read_backup, write_backup};
@@ -14,6 +16,12 @@ use skep_wire::SystemClock;
 use crate::error::internal;
 use crate::files::NodeFiles;
 use crate::keys::Keys;
+use crate::node::NodeContext;
+
+/// Age at which the backup of an upgrade is deleted. It has secrets that the swarm may have removed since, and outlives the membership.
+const UPGRADE_BACKUP_AGE: Duration = Duration::from_secs(30 * 24 * 3600);
+/// Interval between two checks of that age.
+const CHECK_AGE: Duration = Duration::from_secs(3600);
 
 pub(crate) async fn make(manager: &Manager) -> Result<Vec<u8>, ControlError> {
     let content = manager.dump().await?;
@@ -74,6 +82,23 @@ fn save_stored(files: &NodeFiles, config: &ManagerConfig, kek: Option<&UnlockKey
     })?;
     tracing::info!(from = former, file = %path.display(), "swarm: saved the state from before the upgrade");
     Ok(())
+}
+
+/// Deletes the backup of an upgrade when it is too old, also on a host that has left its swarm.
+pub(crate) async fn expire(shared: Weak<NodeContext>) {
+    while let Some(files) = shared.upgrade().map(|shared| shared.files.clone()) {
+        let path = files.upgrade_backup();
+        let age = path.metadata().and_then(|file| file.modified()).ok().and_then(|written| written.elapsed().ok());
+        if age.is_some_and(|age| age > UPGRADE_BACKUP_AGE) {
+            match files.remove_upgrade_backup() {
+                Ok(()) => tracing::info!(file = %path.display(), "swarm: deleted the expired backup of the last upgrade"),
+                Err(error) => {
+                    tracing::warn!(file = %path.display(), %error, "swarm: cannot delete the expired backup of the last upgrade")
+                }
+            }
+        }
+        tokio::time::sleep(CHECK_AGE).await;
+    }
 }
 
 /// Must be called before `new` keys replace the stored ones, so that the backup of the upgrade is never easier to read than the log.

@@ -237,6 +237,7 @@ impl SwarmNode {
         if let Some(underlay) = underlay {
             tokio::spawn(address::follow(Arc::downgrade(&shared), underlay));
         }
+        tokio::spawn(crate::backup::expire(Arc::downgrade(&shared)));
         Ok(Self { shared })
     }
 

@@ -1,9 +1,13 @@
 //! The backup that a manager makes when it first starts on the data of an earlier release.
 
+use std::fs::File;
 use std::os::unix::fs::PermissionsExt;
+use std::time::{Duration, SystemTime};
 
 use serde_json::json;
-use skep_e2e::{that, wait};
+use skep_e2e::testbed::Testbed;
+use skep_e2e::{missing, that, wait};
+use skep_testkit::skip;
 use skep_types::migrations::UPGRADE_BACKUP;
 
 use super::data::Released;
@@ -54,4 +58,23 @@ fn manager_saves_its_state_once_before_it_runs_with_this_version() {
     restore(&new_key).ok();
     assert_eq!(host.run("service ls --quiet").ok(), services);
     host.run("config inspect later").fails("later");
+}
+
+#[test]
+fn backup_of_an_upgrade_is_deleted_after_30_days() {
+    if let Some(why) = missing() {
+        return skip(why);
+    }
+    let bed = Testbed::bare(2, &[]);
+    let [recent, old] = [(HOST, 29), ("worker1", 31)].map(|(host, days)| {
+        bed.stop_daemon(host);
+        std::fs::create_dir_all(bed.swarm_dir(host)).expect("created");
+        let path = bed.swarm_dir(host).join(UPGRADE_BACKUP);
+        let written = SystemTime::now() - Duration::from_secs(days * 24 * 3600);
+        File::create(&path).and_then(|file| file.set_modified(written)).expect("written");
+        bed.start_daemon(host);
+        path
+    });
+    wait("the deletion", || that(!old.exists(), "the file exists"));
+    assert!(recent.exists());
 }
