@@ -67,7 +67,7 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
         step("stress", || test::run(&["--stress", "-p", E2E, "-E", &filter]))?;
     }
     println!("The check has passed in {} s.", begin.elapsed().as_secs());
-    println!("Left to .ci/run: other crates and end-to-end tests, fuzzer, virtual machine.");
+    println!("Left to .ci/run: other crates and end-to-end tests, and the fuzzer.");
     Ok(ExitCode::SUCCESS)
 }
 

@@ -174,7 +174,7 @@ mod tests {
         };
         let libraries = JOBS.iter().find(|job| job.name == "libraries").unwrap();
 
-        commit("crates/client/cli/src/advice.rs");
+        commit("crates/base/units/src/size.rs");
         assert_eq!(due(), [""; 0]);
         assert_eq!(success.describe(&workspace, libraries), format!("passed in 5 s on {:.8}", success.commit));
 

@@ -17,7 +17,8 @@ use crate::{cache, packages, previous};
 
 /// Part of the usage of `cargo xtask`.
 pub(crate) const USAGE: &str = "  test [-p CRATE]… [-E FILTERSET] [NAME…] [OPTIONS…]
-                         run all tests except the long ones, or those of them that are selected; OPTIONS go to `cargo nextest run`
+                         run the tests except the long ones, and the scenarios only if a NAME or FILTERSET selects them. OPTIONS go to
+                         `cargo nextest run`
   test --long …          select among the long tests instead; includes --sid
   test --swarm-host      run the tests of containers on one host through a swarm socket
   test --stress …        run each selected test ten times, while daemons are paused at random
@@ -28,8 +29,8 @@ pub(crate) const USAGE: &str = "  test [-p CRATE]… [-E FILTERSET] [NAME…] [O
 pub(crate) const E2E: &str = "skep-e2e";
 /// The crates whose long tests plan or simulate many events, and need optimisations.
 const OPTIMISED: [&str; 2] = ["skep-plan", "skep-sim"];
-/// The tests of `cargo xtask long`. `.config/nextest.toml` selects the others.
-const LONG: &str = "not default()";
+/// The long tests. `.config/nextest.toml` defines `default()`.
+const LONG: &str = "(test(/(^|::)long::/) | not default() & not package(=skep-e2e))";
 /// Tests of hosts mostly wait: it takes this many to keep two cores busy.
 const THREADS: usize = 7;
 
@@ -43,9 +44,8 @@ enum Stage {
 }
 
 impl Stage {
-    /// Returns the filterset. The stages of both levels together contain each test once.
-    fn filter(self, is_long: bool) -> String {
-        let level = if is_long { LONG } else { "default()" };
+    /// Returns the filterset. The stages together contain each test of the level once.
+    fn filter(self, level: &str) -> String {
         let optimised = format!("{LONG} & package(/^({})$/)", OPTIMISED.join("|"));
         match self {
             Self::Unit => format!("{level} & not package(={E2E}) & not ({optimised})"),
@@ -112,7 +112,7 @@ impl TestRun<'_> {
         self.environment.push(("SKEP_SKIPPED", skipped.clone().into()));
         let mut stages = Vec::new();
         for stage in [Stage::Unit, Stage::EndToEnd, Stage::Optimised] {
-            stages.push((stage, self.list(&stage.filter(self.selection.is_long))?));
+            stages.push((stage, self.list(&stage.filter(&self.selection.level()))?));
         }
         stages.retain(|(_, tests)| !tests.is_empty());
         let long = if self.selection.is_long { 0 } else { self.list(LONG)?.len() };
@@ -120,7 +120,9 @@ impl TestRun<'_> {
             let hint = if long > 0 { ": add --long for the long ones that do" } else { "" };
             return Err(format!("no test matches the selection{hint}"));
         }
-        let mut report = Report { results: Vec::new(), selected: stages.iter().map(|(_, tests)| tests.len()).sum(), long };
+        let selected = stages.iter().map(|(_, tests)| tests.len()).sum();
+        let scenarios = if self.selection.is_long { 0 } else { self.list(&format!("not {LONG}"))?.len() - selected };
+        let mut report = Report { results: Vec::new(), selected, scenarios, long };
         let mut has_passed = true;
         for (stage, tests) in stages {
             if has_passed || self.selection.options.contains(&"--no-fail-fast") {
@@ -159,7 +161,7 @@ impl TestRun<'_> {
         let junit = self.dir.join("junit.xml");
         write(&junit, "")?;
         write(&self.dir.join("nextest.toml"), &format!("[profile.default.junit]\npath = {junit:?}\n"))?;
-        let mut command = self.nextest("run", stage, &stage.filter(self.selection.is_long));
+        let mut command = self.nextest("run", stage, &stage.filter(&self.selection.level()));
         command.arg(format!("--tool-config-file=xtask:{}", self.dir.join("nextest.toml").display()));
         let has_passed = passes(command.args(&self.selection.options))?;
         let mut results = report::read(&read(&junit)?)?;

@@ -92,7 +92,7 @@ impl Scope {
 
     /// Returns the filterset for the programs of the changed crates and of the end-to-end tests.
     pub(super) fn filter(&self) -> String {
-        format!("default() & (not (package(={E2E}) & kind(test)) | {})", beginning_with(self.tests()))
+        format!("not (package(={E2E}) & kind(test)) | {}", beginning_with(self.tests()))
     }
 }
 

@@ -20,22 +20,15 @@ impl Job {
     }
 }
 
-/// The code that runs in the simulator.
-const SIMULATED: &[&str] = &[
-    "crates/base/options/",
-    "crates/base/types/",
-    "crates/control/manager/",
-    "crates/control/plan/",
-    "crates/control/raft/",
-    "crates/control/state/",
-    "crates/host/agent/",
-    "crates/host/netplan/",
-    "crates/host/task/",
-    "crates/dev/sim/",
-];
-
 /// All jobs, the gates first.
 pub(crate) const JOBS: &[Job] = &[
+    Job {
+        name: "scenarios",
+        is_gate: true,
+        purpose: "the slow end-to-end tests of clients, networks, the web page and the manual",
+        subject: &["crates/client/", "crates/control/", "crates/host/", "crates/images/", "crates/server/", "crates/dev/e2e/"],
+        commands: &["cargo xtask test -p skep-e2e -E 'not default()'"],
+    },
     Job {
         name: "oracle",
         is_gate: true,
@@ -81,28 +74,43 @@ pub(crate) const JOBS: &[Job] = &[
         name: "simulator",
         is_gate: true,
         purpose: "the optimised tests, and many simulations with fixed seeds",
-        subject: SIMULATED,
+        subject: &[
+            "crates/base/options/",
+            "crates/base/types/",
+            "crates/control/manager/",
+            "crates/control/plan/",
+            "crates/control/raft/",
+            "crates/control/state/",
+            "crates/host/agent/",
+            "crates/host/netplan/",
+            "crates/host/task/",
+            "crates/dev/sim/",
+        ],
         commands: &[
             "cargo xtask test --long -p skep-plan -p skep-sim",
             "cargo xtask sim --seeds 400 --managers 3 --hosts 12 --seconds 120",
             "cargo xtask sim --seeds 12",
             "cargo xtask sim --liars 200 --keep-going",
+            "cargo xtask sim --sequences 2000 --keep-going",
             "cargo xtask bench hollow --check",
         ],
     },
     Job {
-        name: "simulator-data",
-        is_gate: true,
-        purpose: "simulated commands and faults around a database",
-        subject: SIMULATED,
-        commands: &["cargo xtask sim --sequences 2000 --keep-going"],
-    },
-    Job {
         name: "vm-install",
         is_gate: true,
-        purpose: "installation, migration from Docker, upgrade and removal",
-        subject: &["crates/client/install/", "crates/client/migrate/", "packaging/", "xtask/src/package.rs", "xtask/src/vm"],
-        commands: &["cargo build --profile fast && cargo xtask vm --install --binary target/fast/skep"],
+        purpose: "hosts with systemd: limits, AppArmor, firewalls, installation, migration from Docker and removal",
+        subject: &[
+            "crates/client/install/",
+            "crates/client/migrate/",
+            "crates/host/linux/",
+            "packaging/",
+            "xtask/src/package.rs",
+            "xtask/src/vm",
+        ],
+        commands: &[
+            "cargo xtask vm --systemd",
+            "cargo build --profile fast && cargo xtask vm --install --binary target/fast/skep",
+        ],
     },
     Job {
         name: "packages",

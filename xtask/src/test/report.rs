@@ -43,6 +43,8 @@ pub(super) struct Report {
     pub(super) results: Vec<TestResult>,
     /// Number of tests that were to run.
     pub(super) selected: usize,
+    /// Number of scenarios that were left out.
+    pub(super) scenarios: usize,
     /// Number of long tests that fit the selection, and were left out.
     pub(super) long: usize,
 }
@@ -73,6 +75,9 @@ impl Report {
         if self.selected > self.results.len() {
             text += &format!("Left out: {} tests after the failures\n", self.selected - self.results.len());
         }
+        if self.scenarios > 0 {
+            text += &format!("Left out: {} scenarios, which `cargo xtask long scenarios` runs\n", self.scenarios);
+        }
         if self.long > 0 {
             text += &format!("Left out: {} long tests, which `cargo xtask test --long` runs\n", self.long);
         }
@@ -99,11 +104,12 @@ mod tests {
 
     #[test]
     fn summary_counts_each_test_once_and_names_what_was_left_out() {
-        let report = Report { results: read(JUNIT).unwrap(), selected: 5, long: 4 };
+        let report = Report { results: read(JUNIT).unwrap(), selected: 5, scenarios: 3, long: 4 };
         assert_eq!(report.results[2].outcome, Outcome::Failed("1 < 2".to_owned()));
         assert_eq!(
             report.summary("b\tneeds root\nb\tneeds root\n"),
             "FAILED: c\nLeft out: 1 tests, of which each needs root\nLeft out: 2 tests after the failures\n\
+             Left out: 3 scenarios, which `cargo xtask long scenarios` runs\n\
              Left out: 4 long tests, which `cargo xtask test --long` runs\n1 passed, 1 failed, 1 skipped\n"
         );
         assert!(report.times().starts_with("    2.0 it c\n"));

@@ -1,6 +1,6 @@
 //! The arguments of `cargo xtask test`.
 
-use super::{E2E, USAGE};
+use super::{E2E, LONG, USAGE};
 
 /// The tests of containers on one host, which also run through a swarm socket. Left out are those that need services, then those of
 /// bridge networks, then those of the daemon's own settings. docs/swarm-host.md lists the differences.
@@ -67,6 +67,17 @@ impl<'a> Selection<'a> {
         self.packages.is_empty() || self.packages.contains(&package)
     }
 
+    /// Returns the filterset of the tests from which the other parts select.
+    pub(super) fn level(&self) -> String {
+        if self.is_long {
+            LONG.to_owned()
+        } else if self.names.is_empty() && self.filters.is_empty() {
+            "default()".to_owned()
+        } else {
+            format!("not {LONG}")
+        }
+    }
+
     /// Returns the selected part of a filterset.
     pub(super) fn narrow(&self, filter: &str) -> String {
         self.filters.iter().fold(format!("({filter})"), |all, filter| format!("{all} & ({filter})"))
@@ -89,5 +100,12 @@ mod tests {
         assert!(!selection.includes(E2E) && !selection.is_long);
         assert!(Selection::read(&["drain"]).unwrap().includes(E2E));
         assert!(Selection::read(&["-p"]).is_err());
+    }
+
+    #[test]
+    fn scenarios_need_a_name_or_a_filterset() {
+        let level = |words: &[&str]| Selection::read(words).unwrap().level();
+        assert_eq!([level(&["-p", E2E]), level(&["--long", "a"])], ["default()", LONG]);
+        assert_eq!([level(&["a"]), level(&["-E", "all()"])], [format!("not {LONG}"), format!("not {LONG}")]);
     }
 }
