@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
 use skep_raft::{MemberAddress, OpenError};
-use skep_state::{Dump, Op, Store, Transaction};
-use skep_types::NodeId;
+use skep_state::{Dump, Op, Store, Transaction, VolumeChanges};
 use skep_types::control::{Code, ControlError};
-use skep_types::object::{Cluster, ManagerStatus, Node, NodeState};
+use skep_types::object::{Cluster, ManagerStatus, Node, NodeState, Service};
 use skep_types::spec::{Availability, Role};
+use skep_types::stamp::{ClaimedFiles, Stamp};
+use skep_types::volume_record::VolumeRecord;
+use skep_types::{NodeId, Time};
 
 use crate::error::rpc;
 use crate::tables::Tables;
@@ -18,6 +20,8 @@ use crate::{Manager, ManagerConfig, ManagerError};
 
 /// An election with a single member takes about a second.
 const ELECTED: Duration = Duration::from_secs(10);
+/// More changes of its holder than a volume has while a backup is kept.
+const UNREACHED_GENERATIONS: u64 = 1 << 20;
 
 fn me(c: &ManagerConfig) -> MemberAddress {
     MemberAddress { id: c.raft_id, node_id: c.node.to_string(), addr: c.addr.clone() }
@@ -130,6 +134,39 @@ pub fn stored_tables(c: &ManagerConfig) -> Result<Arc<Store>, ManagerError> {
     let tables = Tables::new(None, None);
     skep_raft::repair::replay(&c.storage, &c.keys, &tables)?;
     Ok(tables.snapshot())
+}
+
+/// Returns the tables for a backup that is restored while the hosts keep their volumes. A recorded holder may have failed over by then,
+/// and still have its old files. So the records of required volumes claim no existing files: their tasks and backups wait until a user
+/// has chosen some. The standbys are left out, because their takeover would forestall that choice.
+///
+/// # Errors
+/// [`ManagerError::Bootstrap`] if the tables reject the change.
+pub fn with_open_choices(store: &Store, now: Time) -> Result<Store, ManagerError> {
+    let mut store = store.clone();
+    // The files of a single host have nowhere to go.
+    if store.nodes().count() == 1 {
+        return Ok(store);
+    }
+    let mut records = VolumeChanges::new(&store);
+    // The tasks of other volumes would not wait, and would no longer notice newer files on another node.
+    let is_required = |record: &&VolumeRecord| {
+        store.services_near_volume(&record.claim.name).any(|service| skep_options::volume_wait(&service.spec.labels).is_none())
+    };
+    for record in store.volumes().filter(is_required) {
+        let origin = record.claim.files.origin().unwrap_or_default();
+        let mut record = record.clone();
+        record.claim.generation += UNREACHED_GENERATIONS;
+        record.claim.files = ClaimedFiles::Stamped(Stamp { origin, generation: record.claim.generation });
+        records.put(record);
+    }
+    let mut transaction = Transaction::new(now, vec![], vec![]);
+    records.add_to(&mut transaction);
+    for service in store.services().filter(|service| !service.standbys.is_empty()) {
+        transaction.ops.push(Op::PutService(Box::new(Service { standbys: Vec::new(), ..Service::clone(service) })));
+    }
+    store.apply(store.applied() + 1, &transaction).map_err(|e| ManagerError::Bootstrap(e.to_string()))?;
+    Ok(store)
 }
 
 /// Turns the storage of this manager into that of the only manager of its swarm. The manager must not be running, and

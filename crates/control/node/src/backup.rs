@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use std::sync::Weak;
 use std::time::Duration;
 
-use skep_manager::{Manager, ManagerConfig, check_log, stored_tables};
+use skep_manager::{Manager, ManagerConfig, check_log, stored_tables, with_open_choices};
 use skep_pki::{BackupHead, UnlockKey, read_backup, write_backup};
 use skep_types::ClusterId;
 use skep_types::clock::Clock;
@@ -71,7 +71,8 @@ fn save_stored(files: &NodeFiles, config: &ManagerConfig, kek: Option<&UnlockKey
     }
     let path = files.upgrade_backup();
     let save = || {
-        let content = store.dump().to_vec().map_err(std::io::Error::other)?;
+        let tables = with_open_choices(&store, SystemClock.now()).map_err(std::io::Error::other)?;
+        let content = tables.dump().to_vec().map_err(std::io::Error::other)?;
         files.save_upgrade_backup(&encode(head(cluster.id, former), &content, kek))?;
         // The tables name the former version until the node has reported, but the leader changes them before that.
         files.mark_log_as_current()

@@ -2,7 +2,7 @@
 
 mod databases;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -223,17 +223,25 @@ fn managers_are_upgraded_under_load_and_their_backup_leads_back() {
     wait("the page", || web::get(&bed.address(first), PORT));
 }
 
-#[test]
-fn volume_of_a_worker_keeps_its_rows_on_the_way_back() {
-    if let Some(why) = missing() {
-        return skip(why);
-    }
-    let Some(image) = busybox() else { return skip("needs the static busybox") };
-    let Some(old) = released::previous() else { return skip("needs the previous release in SKEP_PREVIOUS") };
+/// Starts a manager without tasks and two workers. Returns them with their program, that of the previous release.
+fn with_one_manager() -> Option<(Testbed, PathBuf)> {
+    let needed = match (missing(), busybox(), released::previous()) {
+        (Some(why), ..) => Err(why),
+        (_, None, _) => Err("needs the static busybox"),
+        (.., None) => Err("needs the previous release in SKEP_PREVIOUS"),
+        (None, Some(image), Some(old)) => Ok((image, old)),
+    };
+    let (image, old) = needed.map_err(skip).ok()?;
     let bed = Testbed::bare_of(old.clone(), 3, |_| Vec::new());
     bed.form_with_defaults(1);
     bed.load(archive(&image, "busybox:latest"));
     let _ = bed.d("manager", "node update --availability pause manager").ok();
+    Some((bed, old))
+}
+
+#[test]
+fn volume_of_a_worker_keeps_its_rows_on_the_way_back() {
+    let Some((bed, old)) = with_one_manager() else { return };
     let mut plain = Database::create(&bed, PLAIN);
     let upgrade = |plain: &mut Database<'_>| {
         for host in HOSTS.into_iter().rev() {
@@ -249,6 +257,32 @@ fn volume_of_a_worker_keeps_its_rows_on_the_way_back() {
     go_back(&bed, &old, "manager", 1);
     plain.check();
     assert!(upgrade(&mut plain) != backup, "the second upgrade has made no backup");
+}
+
+/// Upgrades a swarm, lets a database fail over, runs a line, and goes back.
+fn go_back_after_a_failover(line: &str) {
+    let Some((bed, old)) = with_one_manager() else { return };
+    let mut copied = Database::create(&bed, COPIED);
+    for host in HOSTS.into_iter().rev() {
+        bed.stop_daemon(host);
+        bed.start_daemon_of(host, &binary());
+        copied.check();
+    }
+    copied.fail_over();
+    copied.check();
+    bed.sh("manager", line).ok();
+    go_back(&bed, &old, "manager", 1);
+    copied.choose_last_files(&old);
+}
+
+#[test]
+fn database_never_starts_with_its_former_files_on_the_way_back() {
+    go_back_after_a_failover("true");
+}
+
+#[test]
+fn database_never_starts_empty_on_the_way_back() {
+    go_back_after_a_failover("skep volume prune --copies --force");
 }
 
 #[test]

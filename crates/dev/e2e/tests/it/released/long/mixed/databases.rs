@@ -101,6 +101,17 @@ impl<'a> Database<'a> {
         self.bed.power_on(&host);
     }
 
+    /// Waits until a release asks for the choice of files, and chooses the node of the last row.
+    pub(super) fn choose_last_files(&mut self, program: &Path) {
+        let task = self.journal.task().to_owned();
+        let choice = format!("volume use {}_a {}", self.name, self.journal.node());
+        let why = format!("{} why {}", program.display(), self.name);
+        self.bed.await_text("manager", &why, &choice);
+        println!("{}", self.bed.sh("manager", &why).out);
+        self.bed.sh("manager", &format!("{} {choice}", program.display())).ok();
+        self.await_row(0.0, &task);
+    }
+
     /// Replaces the task, so that a new one reads the volumes.
     pub(super) fn restart(&mut self) {
         let task = self.journal.task().to_owned();
