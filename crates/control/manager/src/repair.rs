@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
+use skep_options::volume::is_required;
 use skep_raft::{MemberAddress, OpenError};
 use skep_state::{Dump, Op, Store, Transaction, VolumeChanges};
 use skep_types::control::{Code, ControlError};
@@ -150,10 +151,8 @@ pub fn with_open_choices(store: &Store, now: Time) -> Result<Store, ManagerError
     }
     let mut records = VolumeChanges::new(&store);
     // The tasks of other volumes would not wait, and would no longer notice newer files on another node.
-    let is_required = |record: &&VolumeRecord| {
-        store.services_near_volume(&record.claim.name).any(|service| skep_options::volume_wait(&service.spec.labels).is_none())
-    };
-    for record in store.volumes().filter(is_required) {
+    let must_wait = |record: &&VolumeRecord| store.services_near_volume(&record.claim.name).any(|service| is_required(service));
+    for record in store.volumes().filter(must_wait) {
         let origin = record.claim.files.origin().unwrap_or_default();
         let mut record = record.clone();
         record.claim.generation += UNREACHED_GENERATIONS;
