@@ -179,7 +179,7 @@ fn package_alone(_: &mut VirtualMachine, two: &mut VirtualMachine) -> Result<(),
         time.as_secs_f64(),
         time.as_secs_f64() / factor
     );
-    two.ok("skep uninstall --force && dpkg --purge skep")?;
+    two.ok("skep uninstall --force --delete-data && dpkg --purge skep")?;
     compare(two)
 }
 
@@ -285,9 +285,9 @@ fn upgrade(one: &mut VirtualMachine, two: &mut VirtualMachine) -> Result<(), Str
 
 /// Removes Skep from both machines. The first one returns to Docker.
 fn remove(one: &mut VirtualMachine, two: &mut VirtualMachine) -> Result<(), String> {
-    one.ok("skep host rm --force node2")?;
+    one.ok("skep host rm --force --delete-data node2")?;
     compare(two)?;
-    one.ok("skep uninstall --force && dpkg --purge skep")?;
+    one.ok("skep uninstall --force --delete-data && dpkg --purge skep")?;
     one.reboot()?;
     compare(one)?;
     // Docker still has its data, because the migration only reads it.

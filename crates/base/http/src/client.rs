@@ -38,7 +38,7 @@ impl Url {
     /// # Errors
     /// A description of the error for the user.
     pub fn read(text: &str) -> Result<Self, String> {
-        let bad = || format!("{text:?} is not of the form https://host[:port]");
+        let bad = || format!("{:?} is not of the form https://host[:port]", skep_types::mask::without_credentials(text));
         let (tls, rest) = match text.split_once("://") {
             Some(("https", rest)) => (true, rest),
             Some(("http", rest)) => (false, rest),

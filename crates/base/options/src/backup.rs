@@ -7,7 +7,7 @@ use skep_types::schedule::{NextRun, OffsetChange};
 use skep_types::spec::{ContainerSpec, Labels, Mount, MountKind, ServiceMode, ServiceSpec};
 use skep_types::template::{TemplateContext, expand};
 use skep_types::volume::is_on_disk;
-use skep_units::retention;
+use skep_units::retention::Retention;
 
 use crate::calendar::{Calendar, offset_at};
 use crate::{SCALE_MAX, shares_volumes};
@@ -135,7 +135,7 @@ impl Backup {
         }
         let keep = get(KEEP).unwrap_or_default();
         if !keep.is_empty() {
-            retention::parse(keep).map_err(|e| format!("label {KEEP}={keep}: {e}"))?;
+            keep.parse::<Retention>().map_err(|e| format!("label {KEEP}={keep}: {e}"))?;
         }
         let (dump, lock) = (get(DUMP).map(str::to_owned), get(LOCK).map(str::to_owned));
         if dump.is_some() && lock.is_some() {

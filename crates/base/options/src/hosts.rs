@@ -184,23 +184,32 @@ pub fn target_port(options: &HostOptions, published: &[PortConfig]) -> Result<u1
     }
 }
 
-/// Returns a warning for each published port that leads past the passwords or permitted addresses of a host name.
+/// Returns the host names whose passwords or permitted addresses a published port leads past, each with the port in the container.
 #[must_use]
-pub fn bypasses(spec: &ServiceSpec) -> Vec<String> {
+pub fn bypassed(spec: &ServiceSpec) -> Vec<(String, u16)> {
     let (groups, ports) = (of(spec).unwrap_or_default(), &spec.endpoint.ports);
-    let warning = |port: &PortConfig| {
+    let host = |port: &PortConfig| {
         let guarded =
             groups.iter().find(|group| group.rules.limits_access() && target_port(group, ports) == Ok(port.target))?;
-        Some(format!(
-            "anyone can bypass the access rules of {0}, because service {1} publishes its port {2}: stop publishing it. The host \
-             name only needs a label such as {PORT}={2}",
-            guarded.names.first()?,
-            spec.name,
-            port.target
-        ))
+        Some((guarded.names.first()?.to_string(), port.target))
     };
     let is_open = |port: &&PortConfig| port.protocol == Protocol::Tcp && !port.host_ip.is_some_and(|ip| ip.is_loopback());
-    ports.iter().filter(is_open).filter_map(warning).collect()
+    ports.iter().filter(is_open).filter_map(host).collect()
+}
+
+/// Describes a result of [`bypassed`].
+#[must_use]
+pub fn bypass_text(service: &str, host: &str, port: u16) -> String {
+    format!(
+        "anyone can bypass the access rules of {host}, because service {service} publishes its port {port}: stop publishing it. The \
+         host name only needs a label such as {PORT}={port}"
+    )
+}
+
+/// Returns a warning for each result of [`bypassed`].
+#[must_use]
+pub fn bypasses(spec: &ServiceSpec) -> Vec<String> {
+    bypassed(spec).iter().map(|(host, port)| bypass_text(&spec.name, host, *port)).collect()
 }
 
 /// True if the service has a host name.

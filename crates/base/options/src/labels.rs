@@ -1,8 +1,9 @@
 //! The names of labels, their check, and the options that consist of one label.
 
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use skep_types::spec::{Labels, ServiceSpec};
+use skep_types::spec::{Labels, RestartCondition, RestartPolicy, ServiceSpec, TaskSpec};
 use skep_types::stack::SHARED_PATHS_LABEL;
 use skep_types::{Time, userns};
 
@@ -81,6 +82,10 @@ pub const EXPIRES: &str = "skep.expires";
 /// Node option: with the value `update`, draining the node replaces tasks according to the update order and parallelism
 /// of their services. With `return`, tasks with volumes on the node wait for it.
 pub const DRAIN: &str = "skep.drain";
+/// Node option: the address at which visitors reach the node.
+pub const ADDRESS: &str = "skep.address";
+/// All options of nodes.
+const OF_NODES: [&str; 2] = [ADDRESS, DRAIN];
 
 /// Returns the maximum restart delay if the delay grows with each crash. `None` if it is constant.
 #[must_use]
@@ -136,6 +141,12 @@ pub fn scales_to_zero(service: &Labels) -> bool {
     value(service, SCALE_MIN).is_some_and(|v| v == "0")
 }
 
+/// Returns the address of a node for visitors, if the user has named it.
+#[must_use]
+pub fn address(node: &Labels) -> Option<Ipv4Addr> {
+    node.get(ADDRESS)?.trim().parse().ok()
+}
+
 /// Returns true if draining the node respects the update order of the services.
 #[must_use]
 pub fn drains_by_update(node: &Labels) -> bool {
@@ -188,6 +199,23 @@ pub fn is_watch(text: &str) -> bool {
     spelling::of(SCALE_MODE, text) == "watch"
 }
 
+/// The labels that give a job a schedule.
+pub const TRIGGERS: [&str; 2] = [SCHEDULE, SCHEDULE_AFTER];
+
+/// Returns true if the service is a job that runs at certain times, or after other jobs.
+#[must_use]
+pub fn has_schedule(service: &Labels) -> bool {
+    TRIGGERS.iter().any(|label| service.contains_key(*label))
+}
+
+/// Returns the policy for a program that has failed. By default, a job with a schedule runs once, as under cron: it may have done a part
+/// of its work.
+#[must_use]
+pub fn restart_policy(service: &Labels, task: &TaskSpec) -> RestartPolicy {
+    let condition = if has_schedule(service) { RestartCondition::None } else { RestartCondition::Any };
+    task.restart.clone().unwrap_or(RestartPolicy { condition, ..RestartPolicy::default() })
+}
+
 /// Returns true if the service is a job that runs after other jobs.
 #[must_use]
 pub fn follows_jobs(service: &Labels) -> bool {
@@ -206,7 +234,7 @@ pub fn check_service(labels: &Labels) -> Result<(), String> {
 
 /// Checks the names of all options, and the values that belong to no group.
 pub(crate) fn check_values(labels: &Labels) -> Result<(), String> {
-    let known: Vec<&str> = LABELS.iter().map(|label| label.name).filter(|name| *name != DRAIN).collect();
+    let known: Vec<&str> = LABELS.iter().map(|label| label.name).filter(|name| !OF_NODES.contains(name)).collect();
     check(labels, "service", &known, |key, v| match key {
         SHARED_PATHS_LABEL => Ok(()),
         PREFER => matches!(v, "local" | "any").then_some(()).ok_or("local or any"),
@@ -230,8 +258,10 @@ pub(crate) fn check_values(labels: &Labels) -> Result<(), String> {
 /// # Errors
 /// Returns a text that names the first invalid option and the permitted values.
 pub fn check_node(labels: &Labels) -> Result<(), String> {
-    let is_valid = |v: &str| matches!(v, "update" | "at-once" | "return");
-    check(labels, "node", &[DRAIN], |_, v| if is_valid(v) { Ok(()) } else { Err("update, at-once or return") })
+    check(labels, "node", &OF_NODES, |key, v| match key {
+        ADDRESS => address(labels).map(drop).ok_or("an IPv4 address such as 203.0.113.11"),
+        _ => matches!(v, "update" | "at-once" | "return").then_some(()).ok_or("update, at-once or return"),
+    })
 }
 
 fn check(
@@ -337,6 +367,7 @@ mod tests {
         }
         assert!(drains_by_update(&one(DRAIN, "update")) && !drains_by_update(&one(DRAIN, "at-once")));
         assert!(check_node(&one(DRAIN, "at-once")).is_ok() && check_node(&one(DRAIN, "slow")).is_err());
+        assert!(check_node(&one(ADDRESS, "203.0.113.11")).is_ok() && check_node(&one(ADDRESS, "a.test")).is_err());
         let refused = check_service(&one("skep.drain", "update")).expect_err("of nodes only");
         assert!(refused.contains("skep.restart.backoff, skep.scale.accepts"), "{refused}");
         for (misspelt, similar) in [("skep.scale.cpus", "skep.scale.cpu"), ("skep.shedule", "skep.schedule")] {

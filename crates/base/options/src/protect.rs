@@ -10,8 +10,8 @@ pub const TO: &str = "com.skep.protect.to";
 pub const SECRET: &str = "com.skep.protect.secret";
 /// Label of the swarm: the time zone of the backups.
 pub const ZONE: &str = "com.skep.protect.zone";
-/// Label of the swarm: the time at which a user has last named the target. A change makes the backup of the stacks due, because the
-/// target may have been emptied.
+/// Label of the swarm: the time at which a user has last named the target, in seconds since 1970. The target may lack earlier backups,
+/// so a change makes that of the stacks due.
 pub const SINCE: &str = "com.skep.protect.since";
 /// Label of a service: the labels that these settings have added, separated by commas.
 pub const ADDED: &str = "com.skep.protect";

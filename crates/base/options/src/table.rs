@@ -42,6 +42,7 @@ const fn label(name: &'static str, form: Form, default: &'static str, help: &'st
 #[rustfmt::skip]
 pub const LABELS: &[Label] = &[
     label("com.skep.shared-paths", Form::Text, "", "directories that all nodes share, separated by commas. `skep up` does not tie the service to a node for them"),
+    label("skep.address", Form::Text, "a public address of the node", "on a node. Its address for visitors, which the [address hook](visitors.md#address-hook) gets"),
     label("skep.backup", Form::Times, "", "[times](jobs.md#times) at which the volumes are [backed up](backups.md#scheduled-backups), or `off`"),
     label("skep.backup.dump", Form::Text, "", "command whose output is stored instead of the files"),
     label("skep.backup.keep", Form::Retention, "all; in the target of the swarm, `7d 4w 12m`", "backups to keep, such as `7d 4w 12m`"),

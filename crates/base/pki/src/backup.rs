@@ -1,5 +1,5 @@
-//! The format of a backup: a header line, followed by the content. If the swarm has an unlock key, the content is
-//! encrypted with it. The checksum distinguishes damage from a wrong key.
+//! The format of a backup: a header line, followed by the content, which is encrypted if there is a key. The checksum
+//! distinguishes damage from a wrong key.
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -59,10 +59,13 @@ pub enum BackupError {
         found: String,
     },
     /// The backup is encrypted and no key was given.
-    #[error("the backup is encrypted: specify the unlock key that the swarm had at the time of the backup (--unlock-key)")]
+    #[error(
+        "the backup is encrypted: specify the key file of swarm backup or of skep protect (--key), or the unlock key that the swarm \
+         had at the time of the backup (--unlock-key)"
+    )]
     Locked,
     /// The backup is encrypted with another key.
-    #[error("wrong unlock key for this backup: use the key that the swarm had at the time of the backup")]
+    #[error("wrong key for this backup: use the key that the swarm had at the time of the backup")]
     WrongKey,
 }
 

@@ -23,6 +23,12 @@ impl Answer {
     pub fn is_good(self) -> bool {
         matches!(self, Self::Status(..500))
     }
+
+    /// True for the answers of an application that is still starting, or of its proxy.
+    #[must_use]
+    pub fn is_of_start(self) -> bool {
+        matches!(self, Self::Missing | Self::Status(502..=504))
+    }
 }
 
 impl std::fmt::Display for Answer {
@@ -47,10 +53,7 @@ impl Patience {
     /// Returns the time for which a bad answer is tolerated.
     #[must_use]
     pub fn with(self, answer: Answer) -> Duration {
-        match answer {
-            Answer::Missing | Answer::Status(502..=504) => self.start,
-            Answer::Status(_) => self.errors,
-        }
+        if answer.is_of_start() { self.start } else { self.errors }
     }
 }
 
@@ -107,6 +110,9 @@ pub struct Probe {
     pub before: Vec<(u16, Answer)>,
     /// Time to get there.
     pub patience: Patience,
+    /// The old task has stopped, so errors count before the health check has passed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub interrupts: bool,
 }
 
 /// An address of a stack that has answered before a deploy.

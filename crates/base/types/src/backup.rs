@@ -36,6 +36,9 @@ pub struct BackupItem {
     /// Due time of a backup that is not complete yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub due: Option<Time>,
+    /// A user has requested that backup.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_manual: bool,
     /// The present attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempt: Option<BackupAttempt>,
@@ -145,6 +148,12 @@ pub struct BackupOrder {
     /// Numbers of backups to keep. Empty to keep all.
     #[serde(default)]
     pub keep: String,
+    /// A user has requested the backup, so it is kept for longer.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_manual: bool,
+    /// Names of backups that the swarm has written to the target. One that lacks any is not mounted, or was emptied.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub expected: Vec<String>,
     /// Keys for the target.
     pub access: BackupAccess,
     /// Store the output of a command instead of the volume.

@@ -111,6 +111,12 @@ pub struct DeployStep {
     /// The behaviour of the service before the change, if it was a server.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub probe: Option<Probe>,
+    /// The only task of the service listens on no port, so it stops before its replacement starts.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub stops_first: bool,
+    /// The new version has run on the files of the service, and the previous one may be unable to read them. Set in a failed deploy.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_written: bool,
 }
 
 /// Time and result of a deploy. The history of a stack groups the changes of its services by these.

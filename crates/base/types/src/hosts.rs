@@ -31,6 +31,15 @@ impl HostPath {
     }
 }
 
+/// True for a name that the DNS of the Internet cannot have, so that no public authority issues a certificate for it.
+#[must_use]
+pub fn is_local_name(host: &str) -> bool {
+    // RFC 6761, RFC 6762 with its appendix G, and RFC 8375.
+    const ENDINGS: [&str; 9] =
+        [".test", ".localhost", ".example", ".local", ".internal", ".lan", ".home", ".corp", ".home.arpa"];
+    !host.contains('.') || ENDINGS.iter().any(|ending| host.ends_with(ending))
+}
+
 /// Host names of a service with their options.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostOptions {

@@ -42,6 +42,7 @@ pub mod list;
 pub mod load;
 pub mod logdriver;
 pub mod logs;
+pub mod mask;
 pub mod metrics;
 pub mod migrations;
 pub mod moving;

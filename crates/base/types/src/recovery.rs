@@ -163,6 +163,9 @@ pub struct WrittenBackup {
     pub at: Time,
     /// Digest of its content and its target.
     pub digest: u64,
+    /// Digest of its target, with the time at which a user has named that. 0 if an earlier release has made the backup.
+    #[serde(default)]
+    pub target: u64,
 }
 
 /// The state of a swarm's own backup, for users.

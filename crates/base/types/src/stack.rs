@@ -18,6 +18,8 @@ pub const DIGEST_LABEL: &str = "com.skep.stack.digest";
 /// Label of a service that `stack stop` has stopped, with its number of replicas. With 0, it only ends the sleep of a service, and the
 /// managers remove it.
 pub const STOPPED_LABEL: &str = "com.skep.stopped";
+/// The label of a service whose files request `start-first`. Its spec does not show whether that order is only the default.
+pub const START_FIRST_LABEL: &str = "com.skep.start-first";
 /// Label of a volume that an image declares, with its path.
 pub const IMAGE_VOLUME_LABEL: &str = "com.skep.image-volume";
 /// Label of a service with paths that all nodes share, separated by commas.

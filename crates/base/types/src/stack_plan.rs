@@ -303,6 +303,24 @@ pub enum Question {
     VolumeOptions(String),
     /// This path is another directory than the one that had its files, or is missing.
     OtherDirectory(String),
+    /// A directory of the files is not used, because an earlier checkout has its volume.
+    EarlierDirectory {
+        /// Its path.
+        path: String,
+        /// The directory that has the volume.
+        used: String,
+        /// Name of the node with that directory.
+        node: String,
+    },
+    /// It begins to publish this port, the usual one of a database, on all addresses.
+    OpenDatabase(u16),
+    /// It begins to publish a port that leads past the passwords or permitted addresses of a host name.
+    Bypass {
+        /// The host name.
+        host: String,
+        /// The port in the container.
+        port: u16,
+    },
     /// The target of its backups could not be searched for those of its new volumes, for this reason.
     BackupsUnknown(String),
     /// A new volume has backups, and would start without their files.
@@ -365,8 +383,6 @@ pub enum Notice {
         volume: String,
         /// Name of the holder.
         node: String,
-        /// The directory of the volume on the holder.
-        used: Option<String>,
     },
     /// Its volumes are on the node with this name, which is also the target of their backups.
     BackupsOnHolder(String),

@@ -120,7 +120,8 @@ pub fn expand(text: &str, context: &TemplateContext) -> Result<String, String> {
 fn walk(text: &str, value: impl Fn(&str) -> Result<String, String>) -> Result<String, String> {
     let (mut out, mut rest) = (String::with_capacity(text.len()), text);
     while let Some((before, after)) = rest.split_once("{{") {
-        let (inside, left) = after.split_once("}}").ok_or_else(|| format!("template: unclosed action in {text:?}"))?;
+        // The text may be a password or a whole secret.
+        let (inside, left) = after.split_once("}}").ok_or("template: unclosed action: {{ has no }} after it")?;
         out.push_str(before);
         out.push_str(&value(inside.trim())?);
         rest = left;
@@ -214,6 +215,7 @@ mod tests {
         check(&c).unwrap();
         fill(&mut c, &context).unwrap();
         assert_eq!(c.env, ["N=3"]);
+        assert!(!expand("canary{{canary", &context).unwrap_err().contains("canary"));
         c.hostname = "{{.X}}".into();
         assert!(check(&c).unwrap_err().starts_with("expanding hostname failed: "));
     }

@@ -194,7 +194,7 @@ impl Filesystem {
     #[must_use]
     pub fn shown_options(&self) -> String {
         let hide = |o: &str| match o.split_once('=') {
-            Some((key @ ("password" | "pass" | "password2"), _)) => format!("{key}=********"),
+            Some((key, _)) if crate::mask::is_sensitive(key) => format!("{key}=********"),
             _ => o.to_owned(),
         };
         self.options.split(',').map(hide).collect::<Vec<_>>().join(",")

@@ -28,6 +28,9 @@ pub struct VolumeRecord {
     /// Services that have their own files under this name on other nodes, as with Docker. The record does not apply to them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub apart: BTreeSet<ServiceId>,
+    /// The record comes from a backup of the swarm, and the volume may have moved since. Tasks and backups wait for a user's choice.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unconfirmed: bool,
 }
 
 /// The latest scheduled backup of each volume of a holder, by any service.
@@ -55,11 +58,17 @@ pub struct RecordedBackup {
 }
 
 impl VolumeRecord {
+    /// Returns a record that applies to all services.
+    #[must_use]
+    pub fn new(claim: VolumeClaim, holder: NodeId, since: Time) -> Self {
+        Self { claim, holder, since, apart: BTreeSet::new(), is_unconfirmed: false }
+    }
+
     /// Returns the record after the swarm has decided to continue with other files.
     #[must_use]
     pub fn next(&self, holder: NodeId, files: ClaimedFiles, now: Time) -> Self {
         let claim = VolumeClaim { name: self.claim.name.clone(), generation: self.claim.generation.saturating_add(1), files };
-        Self { claim, holder, since: now, ..self.clone() }
+        Self { apart: self.apart.clone(), ..Self::new(claim, holder, now) }
     }
 }
 

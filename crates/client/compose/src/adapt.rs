@@ -108,5 +108,5 @@ fn run_once(key: &str, service: &mut YamlNode, report: &mut ProblemReport) {
 
 /// Returns the policy of a service. [`refused`] has rejected invalid values.
 pub(crate) fn pull_policy(service: &YamlNode) -> PullPolicy {
-    PullPolicy::parse(text(service, "pull_policy")).unwrap_or(PullPolicy::Always)
+    PullPolicy::parse(text(service, "pull_policy")).unwrap_or(PullPolicy::Missing)
 }

@@ -75,13 +75,14 @@ pub(crate) fn parse_after(
                 .ok_or_else(unclosed)?
                 .map_err(|message| error(format!("invalid interpolation format for {key}: {message:?}")))?;
             unset.iter().for_each(|name| warn_unset(report, &start, key, name));
-            if let Some(ignored) = reader.ignored() {
+            // The text may be the rest of a password.
+            if reader.ignored().is_some() {
                 report.warn(ComposeWarning {
                     position: start.clone(),
                     kind: WarningKind::Note,
                     key: key.to_owned(),
                     path: key.to_owned(),
-                    text: format!("the text after the closing quote is ignored: {ignored:?}"),
+                    text: "the text after the closing quote is ignored".to_owned(),
                 });
             }
             value
@@ -341,8 +342,8 @@ mod tests {
     #[test]
     fn lost_text_is_reported() {
         let warnings = |text| read(text, false).1.iter().map(ComposeWarning::to_string).collect::<Vec<_>>();
-        assert_eq!(warnings("\nA=\"x\"; \nB=1"), [".env:2:1: A: the text after the closing quote is ignored: \";\""]);
-        assert!(warnings("A='x' B=1")[0].ends_with("is ignored: \"B=1\""));
+        assert_eq!(warnings("\nA=\"x\"; \nB=1"), [".env:2:1: A: the text after the closing quote is ignored"]);
+        assert!(warnings("A='x' B=1")[0].ends_with("is ignored"));
         assert!(warnings("A=$apr1$x")[0].contains("the variable apr1 is not set"));
         assert_eq!(warnings("A=$HOME # c\nB='x' # c\nC=\"x\"#c"), Vec::<String>::new());
     }

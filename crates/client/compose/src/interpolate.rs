@@ -63,7 +63,7 @@ pub(crate) fn interpolate(
 pub(crate) fn warn_unset(report: &mut ProblemReport, position: &SourcePosition, path: &str, name: &str) {
     report.warn(ComposeWarning {
         position: position.clone(),
-        kind: WarningKind::Note,
+        kind: WarningKind::Unset,
         key: name.to_owned(),
         path: path.to_owned(),
         text: format!("the variable {name} is not set, so it is replaced by an empty text; for a dollar sign, write $$"),

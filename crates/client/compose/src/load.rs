@@ -82,6 +82,17 @@ impl LoadOptions {
     }
 }
 
+/// A file of variables that the Compose files name, or that an included project has.
+#[derive(Debug, Clone)]
+pub struct VariableFile {
+    /// Its absolute path.
+    pub path: PathBuf,
+    /// Position of the key that names it, or its project.
+    pub position: SourcePosition,
+    /// Its values, by name.
+    pub variables: BTreeMap<String, String>,
+}
+
 /// The merged compose files.
 #[derive(Debug)]
 pub struct Project {
@@ -94,9 +105,16 @@ pub struct Project {
     /// Directory in which relative paths start.
     pub(crate) directory: PathBuf,
     inactive: BTreeMap<String, Vec<String>>,
+    variable_files: Vec<VariableFile>,
 }
 
 impl Project {
+    /// Returns the files of variables that were read for services and included projects.
+    #[must_use]
+    pub fn variable_files(&self) -> &[VariableFile] {
+        &self.variable_files
+    }
+
     /// Returns warnings about keys that a swarm ignores or treats differently, in the order of the files.
     #[must_use]
     pub fn warnings(&self) -> &[ComposeWarning] {
@@ -191,13 +209,24 @@ fn read(options: &LoadOptions, files: &dyn FileReader, is_compose: bool) -> Resu
         read: 0,
         known: BTreeMap::new(),
         included: BTreeMap::new(),
+        variable_files: Vec::new(),
         home: options.environment.get("HOME").map(String::as_str),
     };
     let variables = loader.variables();
     let root = loader.all(&variables);
     let warnings = loader.report.finish()?;
-    let (directory, inactive) = (options.project_directory(), loader.inactive);
-    Ok(Project { root, variables, warnings, interpolated: options.interpolate, is_compose, directory, inactive })
+    let Loader { inactive, variable_files, .. } = loader;
+    let directory = options.project_directory();
+    Ok(Project {
+        root,
+        variables,
+        warnings,
+        interpolated: options.interpolate,
+        is_compose,
+        directory,
+        inactive,
+        variable_files,
+    })
 }
 
 struct Loader<'a> {
@@ -213,6 +242,7 @@ struct Loader<'a> {
     known: BTreeMap<PathBuf, Option<Arc<YamlNode>>>,
     /// The variables of included projects, by the keys of their services.
     included: BTreeMap<String, Arc<Variables>>,
+    variable_files: Vec<VariableFile>,
     home: Option<&'a str>,
 }
 
@@ -241,6 +271,11 @@ impl Loader<'_> {
         let mut readable = variables.clone();
         readable.retain(|name, _| !self.files.hides_variable(name));
         readable
+    }
+
+    fn note_variables(&mut self, path: &Path, position: &SourcePosition, found: &[dotenv::Variable]) {
+        let variables = found.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))).collect();
+        self.variable_files.push(VariableFile { path: path.to_owned(), position: position.clone(), variables });
     }
 
     /// Returns the file name for messages: relative to the working directory, if possible.

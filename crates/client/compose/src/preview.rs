@@ -17,6 +17,8 @@ use crate::report::{FileErrors, ProblemReport};
 use crate::stack::file_labels;
 use crate::swarm_name;
 
+/// Compose file with changes for previews, beside the main file.
+pub const PREVIEW_FILE: &str = "compose.preview.yaml";
 /// Labels with host names of a service.
 const HOSTS: [&str; 2] = [hosts::HOST, hosts::REDIRECT];
 /// Starts of the labels that a preview does not get: autoscaling, and backups, which would go to the target of the first stack.
@@ -66,7 +68,10 @@ impl Project {
                 }
             }
         }
-        children(root, "services").for_each(|service| change_service(service, prefix, &new_names));
+        for service in children(root, "services") {
+            auth.change_settings(service, &|value| value.at.file.ends_with(PREVIEW_FILE));
+            change_service(service, prefix, &new_names);
+        }
         change_traefik(root, prefix)?;
         Ok(shared.into_iter().map(|(_, object)| object).collect())
     }
@@ -424,6 +429,28 @@ services:
             let labels = |key: &str| &stack.services.iter().find(|service| service.key == key).unwrap().body["Labels"];
             assert_eq!(labels("web")["skep.host.auth"], expected);
             assert_eq!(labels("wiki")["traefik.http.middlewares.pr-1-m.forwardAuth.address"], expected);
+        }
+    }
+
+    #[test]
+    fn settings_get_the_host_names_of_the_preview() {
+        for (value, expected) in [
+            ("https://shop.test", "https://pr-1.shop.test"),
+            ("Shop.test:443,localhost,shop.test", "pr-1.Shop.test:443,localhost,pr-1.shop.test"),
+            ("https://a.test/api/v1 https://a.test/apis", "https://pr-1.a.test/api/v1 https://a.test/apis"),
+            ("mail@shop.test .shop.test db.shop.test shop.test.org /srv/shop.test", ""),
+        ] {
+            let text = format!(
+                "services: {{web: {{image: i, environment: {{A: '{value}'}}, command: ['{value}'], \
+                 deploy: {{labels: {{skep.host: 'shop.test, a.test/api'}}}}}}}}"
+            );
+            let text: &str = text.leak();
+            let mut project = project(text);
+            project.make_preview("shop", "shop-pr-1", "pr-1", false).unwrap();
+            let stack = project.stack("shop-pr-1", &Memory(text)).unwrap();
+            let container = &stack.services[0].body["TaskTemplate"]["ContainerSpec"];
+            let expected = if expected.is_empty() { value } else { expected };
+            assert_eq!([&container["Env"], &container["Args"]], [&json!([format!("A={expected}")]), &json!([expected])]);
         }
     }
 

@@ -72,6 +72,8 @@ pub enum WarningKind {
     Deprecated,
     /// Docker ignores the key without a warning, or does not know it.
     Note,
+    /// The value has a variable that is not set. The key of the warning is the name of this variable.
+    Unset,
 }
 
 /// A key that a swarm ignores or treats differently.

@@ -70,6 +70,12 @@ impl Object {
         self.data.as_ref().map_or_else(|| self.name.clone(), |d| crate::version_name(&self.name, &d.digest))
     }
 
+    /// True if a secret with this name and digest has the same content.
+    #[must_use]
+    pub fn is_same_secret(&self, name: &str, digest: &str) -> bool {
+        self.data.as_ref().is_some_and(|data| crate::convert::secret_digest(name, &data.bytes) == digest)
+    }
+
     /// Returns the complete body of the create request for the given name.
     #[must_use]
     pub fn create_body(&self, name: &str) -> Value {
@@ -132,7 +138,7 @@ pub struct StackService {
 pub enum PullPolicy {
     /// At each deploy.
     Always,
-    /// Only if the service does not have an image of this name yet.
+    /// Only if the stack does not run an image of this name yet, or the manager has got another one. This is Compose's default.
     Missing,
     /// Never.
     Never,

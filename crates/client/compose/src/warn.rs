@@ -129,17 +129,6 @@ fn nested(service: &YamlNode, path: &str, report: &mut ProblemReport) {
             note(&entry.node, key, &format!("networks.{name}"), NOT_A_SERVICE);
         }
     }
-    for (n, port) in service.get("ports").map(YamlNode::items).unwrap_or_default().iter().enumerate() {
-        if let Some(ip) = port.get("host_ip").and_then(YamlNode::str)
-            && !["0.0.0.0", "::"].contains(&ip)
-        {
-            let published = port.get("published").and_then(YamlNode::scalar).unwrap_or_default();
-            let target = port.get("target").and_then(YamlNode::scalar).unwrap_or_default();
-            let text = format!("ignoring IP-address ({ip}:{published}:{target}) service will listen on '0.0.0.0'");
-            let path = format!("{path}.ports.{n}");
-            warning(report, &port.at, Note, "host_ip", path, &text);
-        }
-    }
     let mut note = |node: Option<&YamlNode>, key: &str, below: &str, text: &str| {
         if let Some(entry) = node.and_then(YamlNode::map).and_then(|m| m.get(key)) {
             warning(report, &entry.key_at, Note, key, format!("{path}.{below}.{key}"), text);

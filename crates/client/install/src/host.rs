@@ -49,8 +49,9 @@ const CLOUD_INIT: &str = "
     --uses uint Number of machines that can join (default 1)";
 const LS: &str = "-q --quiet bool Only display names";
 const RM: &str = "
+    --delete-data bool Also delete images, volumes and other data on the hosts
     -f --force bool Do not prompt for confirmation
-    --keep-data bool Keep images, volumes and other data on the hosts
+    --keep-data bool Keep images, volumes and other data on the hosts (the default)
     --lost bool Remove hosts that are gone for good, without connecting to them";
 
 const UPGRADE: &str = "

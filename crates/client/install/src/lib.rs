@@ -19,5 +19,5 @@ pub const COMMANDS: &[Command] = &[host::GROUP, install::INSTALL, install::UNINS
 pub const COMMANDS: &[Command] = &[
     host::GROUP,
     Command::external("install", "Install this program as a service of this host"),
-    Command::external("uninstall", "Remove Skep from this host, with its containers, networks and data"),
+    Command::external("uninstall", "Remove Skep from this host, with its containers and networks"),
 ];

@@ -36,6 +36,9 @@ pub fn summary(deploy: &DeployView) -> Vec<String> {
         (StepChange::Create, StepState::Reverted) => Some("Removed again"),
         (_, StepState::Reverted) => Some("Returned to the previous version"),
         (StepChange::Remove, StepState::Kept) => Some("Removed"),
+        (_, StepState::Kept) if step.has_written => {
+            Some("Not rolled back, because the new version may have converted its files")
+        }
         (_, StepState::Kept) => (!step.is_job).then_some("Not rolled back"),
     };
     let mut groups = std::collections::BTreeMap::<&str, Vec<&str>>::new();

@@ -42,6 +42,15 @@ pub fn question(name: &str, question: &Question) -> String {
         Question::OtherDirectory(path) => format!(
             "{name}: {path} is not the directory that had its files. It continues with those that are there now, if any"
         ),
+        Question::EarlierDirectory { path, used, node } => format!(
+            "{name} does not use {path}: its files stay in {used} on {node}, and are lost with that directory. To keep them apart from \
+             all checkouts: skep stack stop STACK, skep volume copy {used} STACK_data, and mount the volume data in the file"
+        ),
+        Question::OpenDatabase(port) => format!(
+            "{name} publishes {port}, the port of a database, on all addresses of the nodes, also if ufw denies it. Other services need \
+             no published port. For programs on its host, write 127.0.0.1:{port}:{port}"
+        ),
+        Question::Bypass { host, port } => skep_options::hosts::bypass_text(name, host, *port),
         Question::BackupsUnknown(cause) => format!("{name}: its new volumes start empty, and may have backups: {cause}"),
         Question::HasBackups { volume, to, time, node } => {
             let node = node.as_ref().map(|node| format!(" --node {node}")).unwrap_or_default();
@@ -90,11 +99,7 @@ pub fn notice(name: &str, notice: &Notice) -> String {
                 "WARNING: {name}: {path} is not the directory that it had before. It starts with the files that are there now, if any"
             )
         }
-        Notice::DirectoryUnused { path, node, used: Some(used), volume } => format!(
-            "WARNING: {name} does not use {path}: its files stay in {used} on {node}, so keep that directory. To start with the new one \
-             instead: skep down, then skep volume rm {volume}"
-        ),
-        Notice::DirectoryUnused { path, volume, node, used: None } => {
+        Notice::DirectoryUnused { path, volume, node } => {
             format!("WARNING: {name} does not use {path} at present: its files are in the volume {volume} on {node}")
         }
         Notice::BackupsOnHolder(node) => format!(

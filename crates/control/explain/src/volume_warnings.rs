@@ -97,7 +97,7 @@ mod tests {
         let mut node = Node::new(NodeId(1), Role::Worker, Availability::Active);
         "node1".clone_into(&mut node.description.hostname);
         let claim = VolumeClaim { name: volume.to_owned(), generation: 1, files: ClaimedFiles::Any };
-        node.volumes.insert(volume.to_owned(), VolumeRecord { claim, holder: node.id, since: Time(1), apart: BTreeSet::new() });
+        node.volumes.insert(volume.to_owned(), VolumeRecord::new(claim, node.id, Time(1)));
         node
     }
 

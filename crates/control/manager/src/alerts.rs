@@ -1,12 +1,14 @@
 //! Alerts to the users' webhook. The leader looks for problems, `skep_plan::alerts` decides what is reported, and all of it is stored before a
 //! message is sent. A message that is on its way when the leader changes is reported as delivered to the new leader, which waits for that.
 
+pub(crate) mod quorum;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use skep_plan::alerts::{SEND_TIMEOUT, begin_attempt, end_attempt, judge, problems, report_incidents};
+use skep_plan::alerts::{Notices, SEND_TIMEOUT, begin_attempt, end_attempt, judge, problems, report_incidents};
 use skep_raft::spawn;
 use skep_state::{Op, Store};
 use skep_types::NodeId;
@@ -17,6 +19,7 @@ use skep_types::control::{Code, ControlError, ControlRequest, ControlResponse};
 use skep_wire::ControlCall;
 use tokio::time::Instant;
 
+use crate::control::expiring_certificates;
 use crate::error::{WriteError, invalid, rpc};
 use crate::shared::Shared;
 use crate::{ingress, leader};
@@ -182,8 +185,8 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
         if webhook.is_none() {
             continue;
         }
-        let (begin, now, notices) = (Instant::now(), shared.clock.now(), shared.notices(&store));
-        let look = move || problems(&store, &notices, now);
+        let (begin, now, nodes) = (Instant::now(), shared.clock.now(), shared.notices(&store));
+        let look = move || problems(&store, &Notices { nodes, certificates: expiring_certificates(&store, now) }, now);
         let found = leader::compute(shared, NAME, look).await;
         // Without an answer, the problems are not over.
         let Ok(found) = found else { continue };

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use skep_plan::backups::{
-    BackupResult, adds_volume, advance, attempts, finish, has_container, is_being_replaced, note_in_records, pending, sources,
+    BackupResult, advance, attempts, expected, finish, has_container, is_being_replaced, note_in_records, pending, sources,
 };
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::backup::{BackupAttempt, BackupOrder, ContainerCommand};
@@ -241,10 +241,11 @@ fn order(store: &Store, service: &Service, names: &[String], attempt: BackupAtte
     if settings.lock.is_some() && attempt.is_unlocked && task.is_some() {
         return Err(BackupResult::Failed("the service has started during a backup without its lock".to_owned()));
     }
+    let expected = expected(store, service, &settings, names, node.id);
+    let is_manual = names.iter().filter_map(|name| service.backup.as_ref()?.items.get(name)).any(|item| item.is_manual);
     let container = task.map(|task| task.container_name()).unwrap_or_default();
     let [dump, lock] = [settings.dump, settings.lock.filter(|_| !attempt.is_unlocked)]
         .map(|command| command.map(|command| ContainerCommand { container: container.clone(), command }));
     let claims = sources.into_values().filter_map(|source| source.claim).collect();
-    let keep = if adds_volume(service, names) { String::new() } else { settings.keep };
-    Ok(BackupOrder { to: settings.to, node: keeper, keep, access, dump, lock, claims })
+    Ok(BackupOrder { to: settings.to, node: keeper, keep: settings.keep, is_manual, expected, access, dump, lock, claims })
 }

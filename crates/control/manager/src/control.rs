@@ -33,7 +33,7 @@ pub(crate) use backup::{access as backup_access, keeper as backup_keeper, secret
 pub use cluster::{check_labels, shown};
 pub(crate) use file::add as add_file;
 pub(crate) use history::{changes as recorded_changes, needed_images, remove as record_removal};
-pub(crate) use hosts::{needs_dns_hook, status as entry_status};
+pub(crate) use hosts::{expiring_certificates, needs_dns_hook, status as entry_status};
 pub(crate) use lookup::{network as find_network, node as find_node, service as find_service, task as find_task};
 pub(crate) use moving::follow_constraints;
 pub(crate) use network::add as add_network;

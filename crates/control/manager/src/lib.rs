@@ -75,7 +75,7 @@ pub use links::{Links, TlsLinks, VolumeClient, VolumeOrders, raft_error};
 pub use manager::{Bootstrap, Manager, ManagerConfig};
 pub use observer::Observer;
 pub use recovery::{SwarmBackups, SwarmTarget};
-pub use repair::{Restored, check_log, force_single, stored_tables, with_open_choices};
+pub use repair::{Restored, check_log, dump_for_previous, force_single, stored_tables};
 /// Storage of a manager's log, and the keys that encrypt it.
 pub use skep_raft::{DirStorage, KeyId, KeyRing, LogKey, Storage, Turns};
 pub use tables::{TableUpdate, Tables, Watcher};

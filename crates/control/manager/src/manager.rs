@@ -188,6 +188,7 @@ impl Manager {
         });
         spawn(leader::run(shared.clone()));
         spawn(presence::run(shared.clone()));
+        spawn(crate::alerts::quorum::run(shared.clone()));
         spawn(statuses::run(shared.clone(), rx));
         let (reader, mut stop) = (shared.clone(), shared.stop.subscribe());
         spawn(async move {

@@ -27,6 +27,8 @@ pub struct SwarmTarget {
     pub origin: OriginId,
     /// Readers ignore later backups.
     pub until: Option<Time>,
+    /// The swarm has written its stacks there, so writers must find them.
+    pub has_stacks: bool,
 }
 
 /// Reaches the target of a swarm's backups from this host. Errors are texts for users.

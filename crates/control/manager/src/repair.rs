@@ -5,14 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
-use skep_options::volume::is_required;
+use skep_plan::volume::{open_choices, open_choices_for_previous};
 use skep_raft::{MemberAddress, OpenError};
-use skep_state::{Dump, Op, Store, Transaction, VolumeChanges};
+use skep_state::{Dump, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError};
-use skep_types::object::{Cluster, ManagerStatus, Node, NodeState, Service};
+use skep_types::object::{Cluster, ManagerStatus, Node, NodeState};
 use skep_types::spec::{Availability, Role};
-use skep_types::stamp::{ClaimedFiles, Stamp};
-use skep_types::volume_record::VolumeRecord;
 use skep_types::{NodeId, Time};
 
 use crate::error::rpc;
@@ -21,8 +19,6 @@ use crate::{Manager, ManagerConfig, ManagerError};
 
 /// An election with a single member takes about a second.
 const ELECTED: Duration = Duration::from_secs(10);
-/// More changes of its holder than a volume has while a backup is kept.
-const UNREACHED_GENERATIONS: u64 = 1 << 20;
 
 fn me(c: &ManagerConfig) -> MemberAddress {
     MemberAddress { id: c.raft_id, node_id: c.node.to_string(), addr: c.addr.clone() }
@@ -92,7 +88,7 @@ impl Restored {
     }
 
     /// Writes the storage of a manager that is the only one of a swarm with these tables. All other nodes are down
-    /// until they connect.
+    /// until they connect, and volumes wait for a user's choice.
     ///
     /// # Errors
     /// [`ManagerError`] if the storage cannot be written or already contains a log.
@@ -114,8 +110,9 @@ impl Restored {
         self.0.apply(index, &t).map_err(|e| fail(&e))?;
         t.ops = alone(&self.0, c.node, &status, availability);
         self.0.apply(index + 1, &t).map_err(|e| fail(&e))?;
+        self.0.apply(index + 2, &open_choices(&self.0, t.time)).map_err(|e| fail(&e))?;
         let bytes = self.0.dump().to_vec().map_err(|e| fail(&e))?;
-        Ok(skep_raft::repair::create_from_backup(&c.storage, &c.keys, &me(c), index + 1, &mut bytes.as_slice())?)
+        Ok(skep_raft::repair::create_from_backup(&c.storage, &c.keys, &me(c), index + 2, &mut bytes.as_slice())?)
     }
 }
 
@@ -137,35 +134,15 @@ pub fn stored_tables(c: &ManagerConfig) -> Result<Arc<Store>, ManagerError> {
     Ok(tables.snapshot())
 }
 
-/// Returns the tables for a backup that is restored while the hosts keep their volumes. A recorded holder may have failed over by then,
-/// and still have its old files. So the records of required volumes claim no existing files: their tasks and backups wait until a user
-/// has chosen some. The standbys are left out, because their takeover would forestall that choice.
+/// Returns the content of a backup that the previous release restores. That release would trust its records of volumes.
 ///
 /// # Errors
-/// [`ManagerError::Bootstrap`] if the tables reject the change.
-pub fn with_open_choices(store: &Store, now: Time) -> Result<Store, ManagerError> {
-    let mut store = store.clone();
-    // The files of a single host have nowhere to go.
-    if store.nodes().count() == 1 {
-        return Ok(store);
-    }
-    let mut records = VolumeChanges::new(&store);
-    // The tasks of other volumes would not wait, and would no longer notice newer files on another node.
-    let must_wait = |record: &&VolumeRecord| store.services_near_volume(&record.claim.name).any(|service| is_required(service));
-    for record in store.volumes().filter(must_wait) {
-        let origin = record.claim.files.origin().unwrap_or_default();
-        let mut record = record.clone();
-        record.claim.generation += UNREACHED_GENERATIONS;
-        record.claim.files = ClaimedFiles::Stamped(Stamp { origin, generation: record.claim.generation });
-        records.put(record);
-    }
-    let mut transaction = Transaction::new(now, vec![], vec![]);
-    records.add_to(&mut transaction);
-    for service in store.services().filter(|service| !service.standbys.is_empty()) {
-        transaction.ops.push(Op::PutService(Box::new(Service { standbys: Vec::new(), ..Service::clone(service) })));
-    }
-    store.apply(store.applied() + 1, &transaction).map_err(|e| ManagerError::Bootstrap(e.to_string()))?;
-    Ok(store)
+/// [`ManagerError::Bootstrap`] if the tables reject the change, or cannot be written.
+pub fn dump_for_previous(store: &Store, now: Time) -> Result<Vec<u8>, ManagerError> {
+    let fail = |e: &dyn std::fmt::Display| ManagerError::Bootstrap(e.to_string());
+    let mut tables = store.clone();
+    tables.apply(store.applied() + 1, &open_choices_for_previous(store, now)).map_err(|e| fail(&e))?;
+    tables.dump().to_vec().map_err(|e| fail(&e))
 }
 
 /// Turns the storage of this manager into that of the only manager of its swarm. The manager must not be running, and

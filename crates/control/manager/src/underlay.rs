@@ -1,13 +1,12 @@
 //! The leader's loops for the network between the hosts: one stores the decisions of `skep_plan::underlay`, the other sends the addresses
 //! of the ready entries to the users' hook.
 
-use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use skep_plan::alerts::SEND_TIMEOUT;
-use skep_plan::underlay::{decide, ready_entries};
+use skep_plan::underlay::{decide, hook_addresses};
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::Secret;
 use skep_types::backoff::Backoff;
@@ -82,32 +81,32 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
 #[derive(PartialEq)]
 struct Call {
     hook: Secret,
-    addresses: Vec<Ipv4Addr>,
+    /// The addresses, or the reason why the hook cannot get any.
+    addresses: Result<Vec<Ipv4Addr>, String>,
 }
 
 /// Returns the call that is due. Without a ready entry there is none, because old addresses are better than no address.
 fn due(store: &Store) -> Option<Call> {
     let cluster = store.cluster().filter(|cluster| !cluster.way_in.hook.is_empty())?;
-    let reachable = ready_entries(store, cluster).filter(|node| !node.underlay.is_behind_router);
-    let all: BTreeSet<Ipv4Addr> = reachable.filter_map(|node| node.addr).collect();
-    let addresses: Vec<Ipv4Addr> = all.into_iter().take(MAX_PUBLISHED).collect();
+    let addresses = hook_addresses(store, cluster).map(|all| all.into_iter().take(MAX_PUBLISHED).collect::<Vec<_>>());
     // A call that has failed may have had an effect.
-    let is_done = addresses == cluster.way_in.published && cluster.way_in.error.is_empty();
-    (!addresses.is_empty() && !is_done).then(|| Call { hook: cluster.way_in.hook.clone(), addresses })
+    let is_done = |all: &Vec<Ipv4Addr>| all.is_empty() || (*all == cluster.way_in.published && cluster.way_in.error.is_empty());
+    (!addresses.as_ref().is_ok_and(is_done)).then(|| Call { hook: cluster.way_in.hook.clone(), addresses })
 }
 
 async fn send(shared: &Shared, call: &Call) -> Result<(), String> {
     let sender = shared.config.alerts.as_ref().ok_or("this manager cannot call hooks")?;
+    let addresses = call.addresses.as_ref().map_err(String::clone)?;
     let late = |_| format!("no answer within {} s", SEND_TIMEOUT.as_secs());
-    tokio::time::timeout(SEND_TIMEOUT, sender.publish(&call.hook, &call.addresses)).await.map_err(late)?
+    tokio::time::timeout(SEND_TIMEOUT, sender.publish(&call.hook, addresses)).await.map_err(late)?
 }
 
 fn record(store: &Store, call: &Call, result: &Result<(), String>, mut transaction: Transaction) -> Transaction {
     let Some(old) = store.cluster().filter(|cluster| cluster.way_in.hook == call.hook) else { return transaction };
     let mut cluster = Cluster::clone(old);
     cluster.way_in.error = result.clone().err().unwrap_or_default();
-    if result.is_ok() {
-        cluster.way_in.published.clone_from(&call.addresses);
+    if let (Ok(()), Ok(addresses)) = (result, &call.addresses) {
+        cluster.way_in.published.clone_from(addresses);
     }
     if cluster.way_in != old.way_in {
         transaction.reads.push((ObjectKey::Cluster, old.meta.version));

@@ -1,11 +1,11 @@
-//! Backups of a swarm: the managers' replicated state in one file. If the swarm is locked, the backup is encrypted with
-//! the unlock key.
+//! Backups of a swarm: the managers' replicated state in one file. It is encrypted only with a key that the user has, because it must
+//! outlive all managers.
 
 use std::cmp::Ordering;
 use std::sync::Weak;
 use std::time::Duration;
 
-use skep_manager::{Manager, ManagerConfig, check_log, stored_tables, with_open_choices};
+use skep_manager::{Manager, ManagerConfig, check_log, dump_for_previous, stored_tables};
 use skep_pki::{BackupHead, UnlockKey, read_backup, write_backup};
 use skep_types::ClusterId;
 use skep_types::clock::Clock;
@@ -13,7 +13,7 @@ use skep_types::control::{Code, ControlError};
 use skep_types::migrations::compare_version;
 use skep_wire::SystemClock;
 
-use crate::error::internal;
+use crate::error::{internal, invalid};
 use crate::files::NodeFiles;
 use crate::keys::Keys;
 use crate::node::NodeContext;
@@ -23,15 +23,23 @@ const UPGRADE_BACKUP_AGE: Duration = Duration::from_secs(30 * 24 * 3600);
 /// Interval between two checks of that age.
 const CHECK_AGE: Duration = Duration::from_secs(3600);
 
-pub(crate) async fn make(manager: &Manager) -> Result<Vec<u8>, ControlError> {
+pub(crate) async fn make(manager: &Manager, given: &str) -> Result<Vec<u8>, ControlError> {
     let content = manager.dump().await?;
     let store = manager.store();
     let cluster = store.cluster().ok_or_else(|| internal("create backup", "the swarm is not set up yet"))?;
-    let kek = match &*cluster.unlock_key {
-        "" => None,
-        key => Some(UnlockKey::parse(key).map_err(|e| internal("read the swarm's unlock key", e))?),
-    };
-    Ok(encode(head(cluster.id, env!("CARGO_PKG_VERSION")), &content, kek.as_ref()))
+    let kek = choose_key([given, &cluster.unlock_key, &manager.stacks_key().unwrap_or_default()])?;
+    Ok(encode(head(cluster.id, env!("CARGO_PKG_VERSION")), &content, Some(&kek)))
+}
+
+/// Returns the first key that is not empty.
+fn choose_key(keys: [&str; 3]) -> Result<UnlockKey, ControlError> {
+    match keys.into_iter().find(|key| !key.is_empty()) {
+        Some(key) => UnlockKey::for_backup(key).map_err(invalid),
+        None => Err(invalid(
+            "back up the swarm: there is no key to encrypt its secrets: add --key FILE, which is written if it does not exist, or run \
+             skep protect --to first",
+        )),
+    }
 }
 
 fn head(cluster: ClusterId, version: &str) -> BackupHead {
@@ -71,8 +79,7 @@ fn save_stored(files: &NodeFiles, config: &ManagerConfig, kek: Option<&UnlockKey
     }
     let path = files.upgrade_backup();
     let save = || {
-        let tables = with_open_choices(&store, SystemClock.now()).map_err(std::io::Error::other)?;
-        let content = tables.dump().to_vec().map_err(std::io::Error::other)?;
+        let content = dump_for_previous(&store, SystemClock.now()).map_err(std::io::Error::other)?;
         files.save_upgrade_backup(&encode(head(cluster.id, former), &content, kek))?;
         // The tables name the former version until the node has reported, but the leader changes them before that.
         files.mark_log_as_current()
@@ -119,4 +126,16 @@ pub(crate) fn follow_keys(files: &NodeFiles, old: &Keys, new: &Keys) -> Result<(
     // After an interrupted attempt, the file already has the new key.
     let Ok((head, content)) = read_backup(&bytes, old.unlock_key()) else { return Ok(()) };
     files.save_upgrade_backup(&encode(head, &content, new.unlock_key())).map_err(failed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn swarm_is_never_saved_without_a_key() {
+        let [first, second] = ["1", "2"].map(|digit| digit.repeat(32));
+        assert_eq!(choose_key(["", &first, &second]).ok(), UnlockKey::for_backup(&first).ok());
+        assert!(choose_key([""; 3]).is_err_and(|error| error.message.contains("add --key FILE")));
+    }
 }

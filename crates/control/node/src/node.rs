@@ -296,14 +296,14 @@ impl SwarmNode {
         Ok(self.manager()?.status().await)
     }
 
-    /// Returns a backup of the managers' replicated state, including keys. It is encrypted if the swarm has an unlock
-    /// key.
+    /// Returns a backup of the managers' replicated state, including keys. It is encrypted with `key`, or else with the unlock
+    /// key or that of `skep protect`.
     ///
     /// # Errors
-    /// Fails if this host is not a manager or there is no leader.
+    /// Fails if this host is not a manager, or there is no leader or no key.
     #[boxed]
-    pub async fn backup(&self) -> Result<Vec<u8>, ControlError> {
-        backup::make(&*self.manager()?).await
+    pub async fn backup(&self, key: skep_types::Secret) -> Result<Vec<u8>, ControlError> {
+        backup::make(&*self.manager()?, &key).await
     }
 
     /// Restores a swarm from a backup, with the same tokens and services and with this host as its only manager.

@@ -107,7 +107,7 @@ pub(crate) async fn restore(shared: &Arc<NodeContext>, r: RestoreRequest) -> Res
 async fn from_backup(shared: &Arc<NodeContext>, r: RestoreRequest) -> Result<RunningNode, ControlError> {
     let kek = match &*r.unlock_key {
         "" => None,
-        key => Some(UnlockKey::parse(key).map_err(invalid)?),
+        key => Some(UnlockKey::for_backup(key).map_err(invalid)?),
     };
     let (head, content) = read_backup(&r.backup, kek.as_ref()).map_err(invalid)?;
     tracing::info!(created = head.time, swarm = head.cluster, "restoring a swarm from a backup");

@@ -35,7 +35,7 @@ use skep_types::{MoveId, ServiceId, Time};
 use skep_units::text::brief;
 
 use crate::{moving, slot, volume};
-pub use records::note_in_records;
+pub use records::{expected, note_in_records};
 pub use request::{Requested, request};
 pub use sources::{Source, held_with, sources};
 
@@ -203,12 +203,10 @@ fn is_protected(service: &Service) -> bool {
     [BACKUP, TO].iter().any(|label| protect::has_added(&service.spec.labels, label))
 }
 
-/// Returns the time at which a first backup is repeated, because its task had just started. A service with older backups gets no repeat,
-/// which would displace them.
+/// Returns the time at which a first backup is repeated, because its task had just started.
 fn repeat_at(store: &Store, service: &Service, settings: &Backup, name: &str, began: Time) -> Option<Time> {
     let items = &service.backup.as_ref().filter(|_| is_protected(service))?.items;
-    let is_recent = |item: &BackupItem| item.last.is_none_or(|last| began < last.at.after(SETTLING));
-    if items.get(name)?.last.is_some() || !items.values().all(is_recent) {
+    if items.get(name)?.last.is_some() {
         return None;
     }
     // The clock of the task's node may be wrong.
@@ -228,14 +226,6 @@ fn awaits_first(store: &Store, service: &Service, state: &BackupSchedule) -> boo
         && (service.spec.mode.is_stopped()
             || store.tasks_of_service(service.id).any(|task| task.status.state == TaskState::Running)
             || (settings.dump.is_none() && sources.values().all(is_parked)))
-}
-
-/// True if a backup is the first one of only some of its volumes. It follows a deploy, which may have ruined the others, so it must not
-/// displace their backups of the night.
-#[must_use]
-pub fn adds_volume(service: &Service, names: &[String]) -> bool {
-    let has_backup = |name: &String| service.backup.as_ref().and_then(|state| state.items.get(name)?.last).is_some();
-    names.iter().any(has_backup) && !names.iter().all(has_backup)
 }
 
 /// Returns the services with a backup to decide about. Those that have waited longest come first, and those of a stack follow
@@ -307,6 +297,11 @@ fn is_before_first_task(source: &Source) -> bool {
         && source.task.as_ref().is_some_and(|task| task.status.state < TaskState::Running)
 }
 
+/// True if another node may have newer files than those of a source. A backup of the older ones would pass for the latest one.
+fn may_be_outdated(store: &Store, source: &Source) -> bool {
+    source.group.iter().filter_map(|name| store.volume(name)).any(|record| volume::is_disputed(store, record))
+}
+
 /// Begins the attempt that has waited longest, if its node can make it.
 fn begin(
     store: &Store,
@@ -321,7 +316,7 @@ fn begin(
         let node = store.node(source.node?).filter(|node| node.state == NodeState::Ready)?;
         // Retention could delete the backup that is being restored.
         let is_free = !source.group.iter().any(|name| is_being_replaced(store, name)) && !is_before_first_task(source);
-        is_free.then_some(((item.failures, item.due), name, source, node))
+        (is_free && !may_be_outdated(store, source)).then_some(((item.failures, item.due), name, source, node))
     };
     let Some((_, name, source, node)) = state.items.iter().filter_map(can_begin).min_by_key(|ready| ready.0) else { return };
     let together: Vec<String> = source.group.iter().filter(|other| *other != name).cloned().collect();
@@ -407,7 +402,7 @@ pub fn finish(store: &Store, service: &Service, id: MoveId, result: &BackupResul
         item.failure = Some(BackupFailure { at: now, text: brief(text, MAX_ERROR) });
         item.retry_at = RETRY.get(failures as usize - 1).map(|delay| now.after(*delay));
         if is_final || failures >= MAX_ATTEMPTS {
-            (item.due, item.retry_at) = (None, None);
+            (item.due, item.retry_at, item.is_manual) = (None, None, false);
         }
     }
     Some(Service { backup: Some(state), ..service.clone() })

@@ -30,7 +30,7 @@ use skep_types::object::Service;
 use skep_types::site::{Issuer, Site, SiteCertificate, USERS};
 use skep_types::{ServiceId, Time};
 
-pub use report::explain;
+pub use report::{explain, own_expiry};
 pub(crate) use report::{minute, shorten};
 pub use step::{
     AuthorityError, CheckError, RenewalAdvice, account_created, account_failed, advised, answered, checked, configured, failed,
@@ -193,7 +193,11 @@ fn valid_certificate(site: &Site, now: Time) -> Option<&SiteCertificate> {
 
 /// Returns the start of the last sixth of the lifetime.
 fn last_sixth(certificate: &SiteCertificate) -> Time {
-    certificate.from.after(certificate.until.since(certificate.from) / 6 * 5)
+    last_sixth_of(certificate.from, certificate.until)
+}
+
+fn last_sixth_of(from: Time, until: Time) -> Time {
+    from.after(until.since(from) / 6 * 5)
 }
 
 /// Returns the time at which a new certificate is requested: within the period that the authority has advised, or else after two thirds

@@ -6,13 +6,16 @@
 //!                   │                           ├─────────────────────────────────┘
 //! a step fails      ▼                           ├──► Kept (cannot or must not return)
 //! Reverting:     Skipped                        └──► Reverting ──► Reverted                all ended: Failed
+//!                                                        └───────► Kept (only the new version runs with its files)
 //! ```
 
 pub mod answers;
 mod order;
+pub mod overlap;
 mod readiness;
 mod revert;
 mod trial;
+mod upgrade;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

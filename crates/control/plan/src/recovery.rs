@@ -15,9 +15,11 @@ mod save;
 mod tests;
 
 use std::collections::BTreeMap;
+use std::hash::Hasher;
 
-use skep_options::protect::{Settings, Target};
+use skep_options::protect::{SINCE, Settings, Target};
 use skep_state::Store;
+use skep_types::digest::Fnv;
 use skep_types::recovery::RecoveryState;
 use skep_types::stored_backup::BackupInfo;
 use skep_types::{ClusterId, OriginId, Time};
@@ -42,6 +44,25 @@ pub fn is_rehearsal(store: &Store) -> bool {
 #[must_use]
 pub fn target(store: &Store) -> Option<Target<'_>> {
     Settings::of(store.cluster().map(|cluster| &cluster.spec.labels))?.target
+}
+
+/// Returns the time at which a user has last named that target, in seconds since 1970.
+pub(crate) fn named_at(store: &Store) -> i64 {
+    store.cluster().and_then(|cluster| cluster.spec.labels.get(SINCE)?.parse().ok()).unwrap_or(0)
+}
+
+/// Returns a digest that changes whenever a user names a target.
+#[must_use]
+pub fn target_digest(store: &Store) -> u64 {
+    let mut digest = Fnv::default();
+    digest.write(format!("{} {}", target(store).map_or("", |target| target.to), named_at(store)).as_bytes());
+    digest.finish()
+}
+
+/// True if a swarm has written its stacks to its target since a user has named that.
+#[must_use]
+pub fn has_stacks(store: &Store) -> bool {
+    state(store).stacks.is_some_and(|written| written.target == target_digest(store))
 }
 
 /// Returns the origin of the backups that a swarm makes of its stacks.

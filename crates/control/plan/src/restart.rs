@@ -36,7 +36,13 @@ pub fn should_restart(policy: &RestartPolicy, state: TaskState) -> bool {
 
 /// Returns the restart policy of the task's own revision. Completed tasks of a job are never restarted.
 pub(crate) fn policy(draft: &Draft<'_>, service: &Service, task: &Task) -> RestartPolicy {
-    let mut p = draft.tables.revision(task.service, task.revision).and_then(|s| s.restart.clone()).unwrap_or_default();
+    let mut p = match draft.tables.revision(task.service, task.revision) {
+        Some(spec) if task.status.state == TaskState::Failed && is_attempt(task) => {
+            skep_options::restart_policy(&service.spec.labels, spec)
+        }
+        // A run that could not begin, or that has lost its host, is made up for.
+        spec => spec.and_then(|spec| spec.restart.clone()).unwrap_or_default(),
+    };
     if service.spec.mode.is_job() && p.condition == RestartCondition::Any {
         p.condition = RestartCondition::OnFailure;
     }

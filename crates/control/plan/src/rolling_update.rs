@@ -80,13 +80,12 @@ fn advance(draft: &mut Draft<'_>, service: &Service) {
     }
     let Some(service) = draft.tables.service(service.id).cloned() else { return };
     let config = if rollback { &service.spec.rollback } else { &service.spec.update };
-    let update = Update {
-        since: status.started_at,
-        slots,
-        config: config.clone().unwrap_or_default(),
-        deadline: skep_options::deadline(&service.spec.labels),
-        rollback,
-    };
+    let mut config = config.clone().unwrap_or_default();
+    if crate::deploy::overlap::stops_first(&draft.tables, &service) {
+        config.order = UpdateOrder::StopFirst;
+    }
+    let deadline = skep_options::deadline(&service.spec.labels);
+    let update = Update { since: status.started_at, slots, config, deadline, rollback };
     update.adopt(draft, &service);
     update.extend_time(draft, &service);
     if !update.handle_failures(draft, &service) {

@@ -32,6 +32,7 @@ use skep_types::stack_plan::{
 };
 
 pub use self::backups::{NewVolumes, new_volumes};
+pub(crate) use self::defaults::is_server;
 pub use self::effects::add_effects;
 pub use self::files::named_by;
 pub(crate) use self::protection::completed;
@@ -75,6 +76,9 @@ pub fn plan(
             }
             plan_others(store, name, spec, &mut plan);
             plan_services(store, &services, &mut plan);
+            if spec.facts.is_some() {
+                questions::add_open_ports(&mut plan);
+            }
             add_restarts(store, &services, &mut plan);
             protect_migrations(store, &mut plan);
             plan_services(store, &heirs, &mut plan);
@@ -179,7 +183,9 @@ fn plan_services(store: &Store, services: &[StackService], plan: &mut StackPlan)
 
 /// Gives new tasks to unchanged services that have failed for good, or that follow a changed one.
 fn add_restarts(store: &Store, services: &[StackService], plan: &mut StackPlan) {
-    let changed = plan.services.iter().filter(|service| service.action != ServiceAction::Keep);
+    let is_reordered =
+        |service: &ServicePlan| service.old.as_ref().is_some_and(|old| compare::only_reorders(&old.spec, &service.spec));
+    let changed = plan.services.iter().filter(|service| service.action != ServiceAction::Keep && !is_reordered(service));
     let changed: BTreeSet<String> = changed.map(|service| service.spec.name.clone()).collect();
     for (planned, service) in plan.services.iter_mut().zip(services).filter(|(one, _)| one.action == ServiceAction::Keep) {
         if planned.old.as_ref().is_some_and(|old| has_given_up(store, old)) {

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use skep_options::encryption::Encryption;
 use skep_state::{ObjectKey, Op, Store, Transaction};
+use skep_types::hosts::is_local_name;
 use skep_types::object::{Cluster, Node, NodeState};
 use skep_types::spec::Role;
 use skep_types::underlay::{Nat, NodeUnderlay, SwarmTunnel, TunnelStage, is_public, tunnel_subnet};
@@ -153,6 +154,36 @@ pub fn ready_entries<'a>(store: &'a Store, cluster: &'a Cluster) -> impl Iterato
     };
     let have_all_faults = ready().all(|node| node.description.has_firewall_fault);
     ready().filter(move |node| have_all_faults || !node.description.has_firewall_fault)
+}
+
+/// Returns the address at which visitors from the Internet reach a node. On the private network of a provider, nodes advertise another one.
+#[must_use]
+pub fn public_address(node: &Node) -> Option<Ipv4Addr> {
+    let own = node.addr.into_iter().chain(node.description.network.addresses.iter().map(|own| own.addr));
+    let floating = node.description.network.floating.as_ref().map(|report| report.addr);
+    let mut public = own.filter(|addr| is_public(*addr) && Some(*addr) != floating);
+    skep_options::address(&node.spec.labels).or_else(|| public.next())
+}
+
+/// Returns the addresses for the hook. It replaces the records of a site, so it gets private addresses only if all host names are local.
+///
+/// # Errors
+/// Returns a text for the user if nodes are ready, but none has a suitable address.
+pub fn hook_addresses(store: &Store, cluster: &Cluster) -> Result<BTreeSet<Ipv4Addr>, String> {
+    let nodes: Vec<&Node> = ready_entries(store, cluster).filter(|node| !node.underlay.is_behind_router).collect();
+    let is_local = store.hosts().next().is_some() && store.hosts().all(|(name, _)| is_local_name(&name.host));
+    let address =
+        |node: &&Node| if is_local { skep_options::address(&node.spec.labels).or(node.addr) } else { public_address(node) };
+    let addresses: BTreeSet<Ipv4Addr> = nodes.iter().filter_map(address).collect();
+    match nodes.iter().find(|node| node.addr.is_some()) {
+        Some(node) if addresses.is_empty() => Err(format!(
+            "the nodes have only private addresses, which visitors from the Internet cannot reach. Name the address of each: \
+             skep node update --label-add {}=ADDRESS {}",
+            skep_options::ADDRESS,
+            node.name()
+        )),
+        _ => Ok(addresses),
+    }
 }
 
 /// True if a node is on the link of an address.

@@ -10,6 +10,7 @@
 mod locate;
 mod migrations;
 mod records;
+mod restored;
 mod returned;
 mod ties;
 
@@ -27,12 +28,13 @@ use skep_types::{NodeId, Time};
 
 use crate::draft::Draft;
 use crate::{group, moving};
-pub(crate) use locate::{Location, has_intact, has_unrelated_files, locate};
+pub(crate) use locate::{Location, generation, has_intact, has_unrelated_files, locate};
 pub use locate::{has_files, is_disputed, is_missing};
 pub(crate) use migrations::adopt_stopped;
 pub use records::is_displaced;
 pub use records::record_at;
 pub(crate) use records::{adopt, claim, disputed_by, follow_reports, forget_left, record_found};
+pub use restored::{open_choices, open_choices_for_previous};
 pub(crate) use returned::follow_return;
 pub use ties::{Ties, User, names, needed_on, tied, users};
 pub(crate) use ties::{is_held, names_of, other_users, slots, wait, with_group};

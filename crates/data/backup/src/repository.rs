@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use skep_archive::Access;
 
 use crate::keep::Keep;
 use crate::lock::{Lock, Writer};
@@ -16,6 +17,8 @@ use crate::{damaged, new_name, now, time_of};
 const MAX_BACKUP: usize = 256 << 20;
 /// Time in seconds after which a pack that no backup needs is deleted.
 const UNUSED: i64 = 7 * 86_400;
+/// Number of backups from which retention runs only once an hour, because it reads all of them. One each minute gives thousands.
+const MANY: usize = 200;
 
 /// A backup.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -35,6 +38,18 @@ pub struct Backup {
     /// The labels of the volume.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
+    /// The retention under which it was made, such as `7d 4w`. Empty if there was none, and in backups of earlier releases.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub keep: String,
+    /// A user has requested it.
+    #[serde(rename = "Manual", skip_serializing_if = "std::ops::Not::not")]
+    pub is_manual: bool,
+    /// The time of the newest backup before it. If that is later, one of the two was made with a wrong clock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) follows: Option<i64>,
+    /// For the files of a user's directory: the access to the directories above it, by their paths.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub parents: BTreeMap<String, Access>,
     /// Number of files and directories.
     pub files: u64,
     /// Size of all files in bytes.
@@ -115,6 +130,14 @@ impl Repository {
             }
         }
         Ok(found)
+    }
+
+    /// True if a target has any backup of a volume. This needs no key.
+    ///
+    /// # Errors
+    /// Those of the storage.
+    pub fn exists(storage: &dyn Storage, volume: &str) -> io::Result<bool> {
+        Ok(!storage.list(&format!("{volume}/backups"))?.is_empty())
     }
 
     pub(crate) fn pack(&self, name: &str) -> String {
@@ -207,8 +230,12 @@ impl Repository {
     /// # Errors
     /// Those of the storage, and `InvalidData` for a damaged backup. Nothing that another backup needs is deleted then.
     pub fn prune(&self, keep: &Keep, writer: &Writer) -> io::Result<usize> {
+        let (names, now) = (self.names()?, now());
+        if names.len() > MANY && names.iter().filter(|name| time_of(name) / 3600 == now / 3600).count() > 1 {
+            return Ok(0);
+        }
         self.delete(writer, UNUSED, |backups| {
-            let kept = keep.among(backups);
+            let kept = keep.among(backups, now);
             backups.iter().map(|backup| !kept.contains(&(backup.origin.clone(), backup.time))).collect()
         })
     }

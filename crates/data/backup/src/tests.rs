@@ -320,7 +320,7 @@ fn unused_packs_are_deleted_after_a_week() {
     let before = bed.packs();
     let newest = bed.back_up();
     let (host, keep) = (writer("host1", "1"), "1d".parse().expect("valid"));
-    // Both backups are of the same day, but may be of the same second.
+    // Retention keeps both backups, because they are young.
     let first = &bed.storage.list("v/backups").expect("listed")[0];
     bed.storage.delete(&format!("v/backups/{first}")).expect("deleted");
     assert_eq!(repository.prune(&keep, &host).expect("pruned"), 0);

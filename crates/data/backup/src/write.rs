@@ -7,6 +7,7 @@ use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use skep_archive::Access;
 use skep_archive::pass::{BlockHash, FileList, Frame, FrameOutput, HOLE, Kind, block_size, hash};
 
 use crate::check::SAMPLE;
@@ -53,6 +54,12 @@ pub struct Source {
     pub partners: BTreeMap<String, String>,
     /// The labels of the volume.
     pub labels: BTreeMap<String, String>,
+    /// The retention under which the backup is made.
+    pub keep: String,
+    /// A user has requested it.
+    pub is_manual: bool,
+    /// The access to the directories above the files.
+    pub parents: BTreeMap<String, Access>,
 }
 
 /// Packs that wait in a file, because containers are frozen.
@@ -222,6 +229,10 @@ impl<'a> BackupWriter<'a> {
             group: source.partners.keys().cloned().collect(),
             partners: source.partners,
             labels: source.labels,
+            keep: source.keep,
+            is_manual: source.is_manual,
+            follows: self.known.previous.as_ref().map(|previous| previous.time),
+            parents: source.parents,
             files: list.entries.len() as u64,
             size: list.entries.values().map(|entry| size(&entry.kind)).sum(),
             sent: self.sent,

@@ -21,7 +21,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use skep_backup::{Backup, CheckedBackup, Counters, DirectoryStorage, Repository, Storage};
+use skep_backup::{Backup, CheckedBackup, Counters, DirectoryStorage, Keep, Repository, Storage};
 use skep_engine::Engine;
 use skep_engine::error::{EngineError, Result, conflict, internal, invalid, not_found};
 use skep_engine_api::{BackupInfo, BackupTarget};
@@ -215,7 +215,10 @@ fn run(
 /// 404 if there is no such volume, 400 if its files are elsewhere or `keep` is malformed.
 pub(crate) fn back_up(engine: &Arc<Engine>, name: &str, target: BackupTarget, keep: &str) -> Result<mpsc::Receiver<Progress>> {
     let operation = format!("back up volume {name} to {}", target.location);
-    let making = Making::new(engine, vec![Tree::of_volume(engine, name)?], target, keep)?;
+    let mut making = Making::new(engine, vec![Tree::of_volume(engine, name)?], target, keep)?;
+    // Only an administrator can make this call.
+    making.keep = making.keep.map(Keep::overruling);
+    making.is_manual = true;
     let counters = Arc::clone(&making.counters);
     let total = Arc::clone(&making.total);
     let work = move || {

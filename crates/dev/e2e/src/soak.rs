@@ -18,7 +18,7 @@ const HOSTS: [&str; 3] = ["manager", "worker1", "worker2"];
 /// Min time of a cycle. Its last seconds are quiet, so that idle threads end before they are counted.
 const PERIOD: Duration = Duration::from_secs(45);
 const QUIET: Duration = Duration::from_secs(5);
-/// The jump of the clocks. Backups are deleted after eight days, which is then before the second half of a run of two hours.
+/// The jump of the clocks. The packs of backups are deleted after nine days, which is then before the second half of a run of two hours.
 const HOURS_PER_CYCLE: usize = 3;
 
 /// Runs cycles for this long, and writes the figures of each as a line of JSON. Returns the findings.

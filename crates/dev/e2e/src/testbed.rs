@@ -239,7 +239,7 @@ impl Testbed {
         let socket = self.host(host).socket(&self.playground.place);
         command.env("DOCKER_HOST", format!("unix://{}", socket.display()));
         // The configuration of the user who runs the tests must not affect them.
-        command.env("DOCKER_CONFIG", &self.playground.place.run);
+        command.env("DOCKER_CONFIG", &self.playground.place.run).env("XDG_CONFIG_HOME", self.scratch().join("config"));
         command.args(args);
         command
     }

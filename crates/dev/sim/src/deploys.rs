@@ -1,4 +1,4 @@
-//! Deploys whose leader is lost at each of their steps: the stack ends with one version, and with a good one.
+//! Deploys whose leader is lost at each of their steps: the stack ends with a good version, and its database is never downgraded.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use skep_types::control::{ControlRequest, ControlResponse};
 use skep_types::deploy::{Deploy, DeployOrder, DeployRequest, DeployState, OrderedService, StepDependency, StepState};
 use skep_types::history::STACK_LABEL;
 use skep_types::object::TaskState;
-use skep_types::spec::{FailureAction, RestartCondition, RestartPolicy, ServiceMode, ServiceSpec, UpdateConfig};
+use skep_types::spec::{FailureAction, Mount, RestartCondition, RestartPolicy, ServiceMode, ServiceSpec, UpdateConfig};
 use tokio::time::Instant;
 
 use crate::alerts::{call, change_leader};
@@ -18,6 +18,8 @@ use crate::world::World;
 
 const STACK: &str = "shop";
 const JOB: &str = "migrate";
+/// It has a volume, and gets another image in each deploy.
+const DATABASE: &str = "db";
 /// The services in their order, each with the one that it waits for.
 const SERVICES: [(&str, Option<&str>); 4] = [("db", None), (JOB, Some("db")), ("web", Some(JOB)), ("worker", Some(JOB))];
 /// The service that crashes in each deploy, if any.
@@ -41,6 +43,17 @@ fn order(version: usize, crashing: &str) -> DeployOrder {
             spec.mode = ServiceMode::Replicated { replicas: 2 };
             spec.update = Some(UpdateConfig { failure_action: FailureAction::Rollback, ..UpdateConfig::default() });
             "sim:1".to_owned()
+        };
+        let image = if name == DATABASE {
+            spec.mode = ServiceMode::Replicated { replicas: 1 };
+            spec.task.container.mounts.push(Mount {
+                source: "data".to_owned(),
+                target: "/data".to_owned(),
+                ..Mount::default()
+            });
+            format!("db:{version}")
+        } else {
+            image
         };
         spec.task.container.image = if name == crashing { CRASHING.to_owned() } else { image };
         spec.task.container.env = variable(version);
@@ -79,8 +92,9 @@ async fn run(world: &Arc<World>, order: DeployOrder, turn: &mut u64) -> Result<B
     }
 }
 
-/// Checks that all tasks have the `good` version. No task of the application may ever have had the version of a failed migration.
-async fn check_tasks(world: &World, good: usize) -> Result<(), String> {
+/// Checks that the database has the version `upgraded`, and all other tasks the `good` one. No task of the application may ever have had
+/// the version of a failed migration.
+async fn check_tasks(world: &World, good: usize, upgraded: usize) -> Result<(), String> {
     let ControlResponse::Tasks(tasks) = call(world, ControlRequest::ListTasks).await? else {
         return Err("no tasks".to_owned());
     };
@@ -88,7 +102,8 @@ async fn check_tasks(world: &World, good: usize) -> Result<(), String> {
     for view in tasks.iter().filter(|view| view.task.service_name != JOB) {
         let version = view.spec.as_ref().map(|spec| spec.container.env.clone());
         let is_wanted = view.task.desired <= TaskState::Running;
-        if is_wanted && version != Some(variable(good)) || view.task.service_name != "db" && version == gated {
+        let good = if view.task.service_name == DATABASE { upgraded } else { good };
+        if is_wanted && version != Some(variable(good)) || view.task.service_name != DATABASE && version == gated {
             return Err(format!("{} has {version:?}, and the last good version is {good}", view.task.name()));
         }
     }
@@ -127,7 +142,7 @@ pub fn deploys_with_changing_leaders(seed: u64) -> Result<(), String> {
         let size = Size { managers: 3, hosts: 5, ..Size::default() };
         let world = World::new(seed, size, Instant::now());
         form(&world, size).await?;
-        let (mut turn, mut good) = (seed, 0);
+        let (mut turn, mut good, mut upgraded) = (seed, 0, 0);
         for (version, crashing) in DEPLOYS.into_iter().enumerate() {
             let deploy = run(&world, order(version, crashing), &mut turn).await?;
             match (deploy.record.state, crashing.is_empty()) {
@@ -135,7 +150,10 @@ pub fn deploys_with_changing_leaders(seed: u64) -> Result<(), String> {
                 (DeployState::Failed, false) => {}
                 _ => return Err(format!("wrong result of deploy {version}: {deploy:?}")),
             }
-            check_tasks(&world, good).await.map_err(|error| format!("{error}: {deploy:?}"))?;
+            if crashing != DATABASE {
+                upgraded = version;
+            }
+            check_tasks(&world, good, upgraded).await.map_err(|error| format!("{error}: {deploy:?}"))?;
             check_versions(&world, version).await?;
         }
         let violation = world.check.violation();

@@ -12,6 +12,7 @@ use std::time::Duration;
 use skep_task::{Machine, Outcome, Step};
 use skep_types::clock::Clock;
 use skep_types::control::Assignment;
+use skep_types::mask::Mask;
 use skep_types::object::{TaskState, TaskStatus};
 use skep_types::{NetworkId, TaskId};
 use tokio::sync::watch;
@@ -123,7 +124,7 @@ impl Driver {
                 _ => {
                     let Some(outcome) = self.act(step, &mut m).await else { continue };
                     let before = m.status().clone();
-                    let again = m.outcome(step, outcome, self.clock.now());
+                    let again = m.outcome(step, self.masked(outcome), self.clock.now());
                     if *m.status() != before {
                         self.note(&m);
                     }
@@ -137,6 +138,16 @@ impl Driver {
                 }
             }
         }
+    }
+
+    /// Removes the secrets of the task from an error. All errors pass here before they reach lists, the timeline and alerts.
+    fn masked(&self, mut outcome: Outcome) -> Outcome {
+        if let Outcome::Failed { message: text, .. } | Outcome::Exited { error: Some(text), .. } = &mut outcome {
+            let Assignment { task, spec, .. } = &self.assignment;
+            let secrets = self.stored.secrets(task.id, &spec.container.files);
+            *text = Mask::of_task(&task.service_name, spec, secrets.iter().map(|file| &file.spec.data.0[..])).apply(text);
+        }
+        outcome
     }
 
     /// Performs a step. Returns `None` if the desired state changes in the meantime.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use skep_types::file::{FileRef, StoredFile};
+use skep_types::file::{FileKind, FileRef, StoredFile};
 use skep_types::{FileId, TaskId};
 use tokio::sync::watch;
 
@@ -86,6 +86,13 @@ impl TaskFiles {
     /// Returns a file that belongs to no task.
     pub(crate) fn find(&self, id: FileId) -> Option<Arc<StoredFile>> {
         self.0.borrow().files.get(&id).cloned()
+    }
+
+    /// Returns the secrets of a task that have arrived.
+    pub(crate) fn secrets(&self, task: TaskId, files: &[FileRef]) -> Vec<Arc<StoredFile>> {
+        let all = self.0.borrow();
+        let found = files.iter().filter_map(|file| all.find(task, file.id));
+        found.filter(|file| file.spec.kind == FileKind::Secret).cloned().collect()
     }
 
     /// Waits for the next change after this call.

@@ -7,6 +7,7 @@ use hyper::body::{Body, Incoming};
 use hyper::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HOST, HeaderValue, RETRY_AFTER};
 use hyper::{HeaderMap, Method, Request, Response, StatusCode, Uri, Version};
 use skep_types::entry::{CHALLENGE, HEALTH, PathMatch};
+use skep_types::hosts::is_local_name;
 
 use crate::body::ResponseBody;
 use crate::client::{ClientConnection, CurrentRequest};
@@ -113,7 +114,10 @@ async fn route(
     let user = match admit(serving, current, site, client, downstream, origin, &mut request).await {
         Ok(user) => user,
         Err(refusal) => {
-            site.count(refusal.status());
+            // Counted errors of the server are reported as a fault of the tasks.
+            if !(refusal.status().is_server_error() && needs_https(site, client, &host)) {
+                site.count(refusal.status());
+            }
             return *refusal;
         }
     };
@@ -145,6 +149,12 @@ async fn admit(
     if let Some(page) = current.files.pause(&site.rules) {
         return Err(Box::new(page));
     }
+    // With a certificate, the request has been redirected.
+    if needs_https(site, client, host) {
+        let message = "There is no certificate yet, so this site cannot be served safely. The operator finds the cause with skep \
+            entry ls, or permits plain HTTP with the label skep.host.plain=allow.";
+        return Err(Box::new(text(StatusCode::SERVICE_UNAVAILABLE, message)));
+    }
     let user = sign_in(serving, current, site, client, host, request.headers()).await?;
     // Without the prefix `/api`, the path `/apiadmin` would be that of a route for `/api/admin`.
     if origin.prefix.is_some_and(|prefix| !PathMatch::Segments.includes(prefix, request.uri().path())) {
@@ -157,6 +167,12 @@ async fn admit(
     Ok(user)
 }
 
+/// True if a request is not encrypted, and its route does not permit that. A local name needs HTTPS only for passwords.
+fn needs_https(site: &Site, client: &RequestClient, host: &str) -> bool {
+    let has_login = site.rules.auth.is_some() || site.rules.forward.is_some();
+    !client.is_encrypted && site.redirects && (has_login || !is_local_name(host))
+}
+
 /// Returns the user of the request if the service has users, or an answer for those without permission.
 async fn sign_in(
     serving: &Serving,
@@ -166,12 +182,10 @@ async fn sign_in(
     host: &str,
     headers: &HeaderMap,
 ) -> Result<Option<String>, Box<Answer>> {
-    let unavailable = |why| Err(Box::new(text(StatusCode::SERVICE_UNAVAILABLE, why)));
-    if !client.is_encrypted && site.redirects && (site.rules.auth.is_some() || site.rules.forward.is_some()) {
-        return unavailable("There is no certificate yet, so a password would not be protected.");
-    }
     let Some(users) = current.files.users(&site.rules) else { return Ok(None) };
-    let Some(users) = users else { return unavailable("The list of users has not arrived yet.") };
+    let Some(users) = users else {
+        return Err(Box::new(text(StatusCode::SERVICE_UNAVAILABLE, "The list of users has not arrived yet.")));
+    };
     let turn = serving.shares.password_turn(client.address);
     Box::pin(serving.sign_in.user(users, headers, host, &turn)).await.map(Some)
 }

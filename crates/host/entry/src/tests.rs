@@ -193,6 +193,22 @@ async fn plain_requests_are_redirected_once_there_is_a_certificate() {
     assert_eq!(status, StatusCode::PERMANENT_REDIRECT);
 }
 
+#[tokio::test]
+async fn public_name_without_a_certificate_is_served_only_if_plain_http_is_allowed() {
+    let task = TestTask::start("one", Behaviour::Echo).await;
+    let mut entry = Entry::start().await;
+    entry.route("example.com", "/", &[&task]);
+    entry.answer("token", "proof");
+    let mut client = Client::plain(&entry).await;
+    let (status, text) = client.send(get("http://example.com/")).await;
+    assert!(status == StatusCode::SERVICE_UNAVAILABLE && text.contains("skep.host.plain=allow"), "{text}");
+    assert_eq!(client.send(get("http://example.com/.well-known/acme-challenge/token")).await.1, "proof");
+    let mut allowed = harness::route("example.com", "/", &[&task], skep_types::entry::BackendProtocol::Http);
+    allowed.redirects = false;
+    entry.put(allowed);
+    assert_eq!(client.send(get("http://example.com/")).await.0, StatusCode::OK);
+}
+
 /// Scenario H14, for HTTP/1.1.
 #[tokio::test]
 async fn ambiguous_and_invalid_requests_get_status_400() {

@@ -77,7 +77,7 @@ pub(crate) fn request(assignment: &Assignment, c: &ContainerSpec) -> CreateConta
             env: c.env.clone(),
             working_dir: c.dir.clone(),
             user: c.user.clone(),
-            hostname: c.hostname.clone(),
+            hostname: crate::hostname::of(task, c, &host),
             domainname: c.settings.as_ref().map(|settings| settings.domainname.clone()).unwrap_or_default(),
             tty: c.tty,
             open_stdin: c.open_stdin,

@@ -264,6 +264,13 @@ impl TaskRunner {
         if arrived { Ok(()) } else { Err(ExecError { temporary: true, message: message.to_owned() }) }
     }
 
+    /// Stops a task that must get no requests, and returns its error. The task must not end while its container runs.
+    async fn reject(&self, assignment: &Assignment, cause: String) -> ExecError {
+        let stopped =
+            self.shutdown(assignment.task.id, assignment.spec.container.stop_grace.unwrap_or(skep_agent::GRACE)).await;
+        stopped.map_or_else(|error| ExecError { temporary: true, ..error }, |()| permanent(cause))
+    }
+
     /// Waits until a task's container exits or `met` is true.
     async fn turn(&self, task: TaskId, met: impl Fn(&Phase) -> bool + Send) -> Result<ContainerEvent, ExecError> {
         let info = self.find(task).ok_or_else(|| gone(task))?;
@@ -473,7 +480,12 @@ impl Executor for TaskRunner {
             return Ok(ContainerEvent::Healthy);
         }
         let task = assignment.task.id;
-        let turn = self.turn(task, |p| p.health != Some(HealthStatus::Starting)).await?;
+        let container = self.find(task).ok_or_else(|| gone(task))?.id;
+        let turn = tokio::select! {
+            biased;
+            turn = self.turn(task, |p| p.health != Some(HealthStatus::Starting)) => turn?,
+            cause = probe::early_failure(&*self.engine, &container, assignment) => return Err(self.reject(assignment, cause).await),
+        };
         let info = self.find(task).ok_or_else(|| gone(task))?;
         if turn != ContainerEvent::Healthy || info.health.is_some() && assignment.probe.is_none() {
             return Ok(turn);
@@ -483,10 +495,7 @@ impl Executor for TaskRunner {
             ended = self.wait(task) => return ended,
         };
         let Err(cause) = ready else { return Ok(ContainerEvent::Healthy) };
-        let stopped = self.shutdown(task, assignment.spec.container.stop_grace.unwrap_or(skep_agent::GRACE)).await;
-        // The task must not end while its container runs.
-        stopped.map_err(|error| ExecError { temporary: true, ..error })?;
-        Err(permanent(cause))
+        Err(self.reject(assignment, cause).await)
     }
 
     async fn wait(&self, task: TaskId) -> Result<ContainerEvent, ExecError> {

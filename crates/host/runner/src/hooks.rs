@@ -6,6 +6,7 @@ use skep_engine_api::TaskEngine;
 use skep_types::container::{ContainerState, TASK_LABEL};
 use skep_types::control::Assignment;
 use skep_types::exec::ExecConfig;
+use skep_types::mask::Mask;
 
 /// Time in which the engine notices the end of a container that has killed its hook.
 const EXIT_WAIT: Duration = Duration::from_secs(1);
@@ -58,6 +59,7 @@ pub(crate) async fn pre_stop(engine: &dyn TaskEngine, assignment: &Assignment, l
     let Some(container) = container.filter(|container| container.state == ContainerState::Running) else { return };
     let result = tokio::time::timeout(limit, run(engine, &container.id, "pre_stop", &settings.pre_stop)).await;
     if let Err(error) = result.unwrap_or_else(|_| Err(format!("the pre_stop hooks took more than {} s", limit.as_secs()))) {
+        let error = Mask::of_task(&assignment.task.service_name, &assignment.spec, []).apply(&error);
         tracing::warn!(task = %assignment.task.name(), %error, "runner: the task stops although its hooks have not succeeded");
     }
 }

@@ -21,6 +21,7 @@ mod expand;
 #[cfg(test)]
 mod fixtures;
 mod hooks;
+mod hostname;
 mod lenders;
 mod listening;
 mod logs;

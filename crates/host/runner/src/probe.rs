@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use skep_engine_api::TaskEngine;
 use skep_types::Time;
-use skep_types::answers::{Answer, BadAnswers, Probe, ProbeRequest};
+use skep_types::answers::{Answer, BadAnswers, Patience, Probe, ProbeRequest};
 use skep_types::container::ContainerInfo;
 use skep_types::control::Assignment;
 use tokio::time::{Instant, sleep};
@@ -16,6 +16,8 @@ use crate::listening;
 const MIN_PAUSE: Duration = Duration::from_millis(20);
 /// The longest such interval.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
+/// The same before the program listens. Such an attempt sends no request.
+const MAX_SILENT_PAUSE: Duration = Duration::from_millis(100);
 /// Time for an answer. Servers that listen first answer when they have loaded their application.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 /// Time for which an old port may stay closed while others are open. After it, the new version is assumed not to have that port.
@@ -36,6 +38,18 @@ pub(crate) async fn wait(engine: &dyn TaskEngine, info: &ContainerInfo, assignme
         listening::wait(info.pid, listening::targets(&assignment.ports), assignment.is_server, trial).await;
     }
     Ok(())
+}
+
+/// Returns the reason as soon as a task gives errors in the place of one that has stopped. Its health check may need minutes to fail.
+pub(crate) async fn early_failure(engine: &dyn TaskEngine, container: &str, assignment: &Assignment) -> String {
+    if let Some(probe) = assignment.probe.as_deref().filter(|probe| probe.interrupts) {
+        // The health check limits the time for the start.
+        let probe = Probe { patience: Patience { start: Duration::MAX, ..probe.patience }, ..probe.clone() };
+        if let Verdict::Fails(cause) = judge(engine, container, &probe).await {
+            return cause;
+        }
+    }
+    std::future::pending().await
 }
 
 /// The result of a probe.
@@ -68,9 +82,10 @@ async fn judge(engine: &dyn TaskEngine, container: &str, probe: &Probe) -> Verdi
                 return match answer {
                     // The port may have another protocol now.
                     Answer::Missing => Verdict::Unknown,
-                    Answer::Status(_) => {
-                        Verdict::Fails(format!("port {port} gives {answer}, and the previous version gave {before}"))
-                    }
+                    Answer::Status(_) => Verdict::Fails(format!(
+                        "port {port} gives {answer}, and the previous version gave {before}. If it needs more time, raise {}",
+                        if answer.is_of_start() { "the label skep.update.deadline" } else { "deploy.update_config.monitor" },
+                    )),
                 };
             }
         } else if answers.is_empty() {
@@ -87,6 +102,10 @@ async fn judge(engine: &dyn TaskEngine, container: &str, probe: &Probe) -> Verdi
         } else if listening_since.get_or_insert_with(Instant::now).elapsed() >= PORT_LIMIT {
             return Verdict::Unknown;
         }
-        sleep(if worse.is_some() { MAX_PAUSE } else { (began.elapsed() / 10).clamp(MIN_PAUSE, MAX_PAUSE) }).await;
+        let pause = match worse {
+            Some((.., answer)) => probe.patience.with(answer).min(MAX_PAUSE),
+            None => (began.elapsed() / 10).min(if answers.is_empty() { MAX_SILENT_PAUSE } else { MAX_PAUSE }),
+        };
+        sleep(pause.max(MIN_PAUSE)).await;
     }
 }

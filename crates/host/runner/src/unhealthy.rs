@@ -1,8 +1,9 @@
 //! Describes the health check that made a container unhealthy. Its results are otherwise only in `inspect` on the task's node.
 
 use skep_types::container::ContainerInfo;
+use skep_types::mask::program;
 
-/// Max characters of the command, and of its output. The managers store the text with each failed task.
+/// Max characters of the program, and of its output. The managers store the text with each failed task.
 const MAX_PART: usize = 200;
 
 /// Returns the beginning of a text as one line.
@@ -15,13 +16,13 @@ pub(crate) fn line(text: &str) -> String {
     line
 }
 
-/// Returns the command of the health check and its last output, if it has failed too often in a row.
+/// Returns the program of the health check and its last output, if it has failed too often in a row.
 pub(crate) fn cause(info: &ContainerInfo) -> Option<String> {
     let (check, health) = (info.config.health.as_ref()?, info.health.as_ref()?);
     if health.failing_streak < check.max_failures() {
         return None;
     }
-    let command = line(&check.test.get(1..)?.join(" "));
+    let command = line(program(check.test.get(1)?));
     // Probes after the decisive one may have failed only because of the stop. The log has just the latest ones.
     let later = usize::try_from(health.failing_streak - check.max_failures()).unwrap_or(usize::MAX);
     let failures =
@@ -51,12 +52,12 @@ mod tests {
     }
 
     #[test]
-    fn cause_has_the_command_and_its_last_output_in_one_line() {
+    fn cause_has_the_program_and_its_last_output_in_one_line() {
         assert_eq!(after(&["one failure is tolerated"]), None);
         let failed = after(&["refused", "500 Internal\nServer Error\n", ""]);
-        assert_eq!(failed.as_deref(), Some("health check `curl -f` failed with `500 Internal Server Error`"));
+        assert_eq!(failed.as_deref(), Some("health check `curl` failed with `500 Internal Server Error`"));
         assert_eq!(after(&["refused", "500 Internal Server Error", "the container has ended"]), failed);
-        assert_eq!(after(&["", ""]).as_deref(), Some("health check `curl -f` failed without output"));
+        assert_eq!(after(&["", ""]).as_deref(), Some("health check `curl` failed without output"));
         assert_eq!(line(&"ä".repeat(500)), "ä".repeat(MAX_PART) + "…");
     }
 }

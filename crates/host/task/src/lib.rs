@@ -72,7 +72,7 @@ pub enum Outcome {
         /// The engine's error message, if any.
         error: Option<String>,
     },
-    /// The container ended with its host. Its work is not complete, whatever its exit code is.
+    /// The container ended with its host. A service must run again, whatever its exit code is.
     Interrupted {
         /// Its exit code.
         code: i32,
@@ -93,13 +93,14 @@ pub enum Outcome {
 pub struct Machine {
     status: TaskStatus,
     desired: TaskState,
+    is_job: bool,
 }
 
 impl Machine {
     /// Creates the machine from the last known state of a task.
     #[must_use]
     pub fn new(task: &Task) -> Self {
-        Self { status: task.status.clone(), desired: task.desired }
+        Self { status: task.status.clone(), desired: task.desired, is_job: task.iteration.is_some() }
     }
 
     /// The current status of the task.
@@ -183,6 +184,11 @@ impl Machine {
                 // Report this at once, so that the task receives no new requests while it is stopped.
                 self.status.draining = true;
                 self.status.timestamp = now;
+            }
+            // The job reports that its work is done, and a second run would repeat it.
+            (_, Outcome::Interrupted { code: 0 }) if self.is_job => {
+                self.exit_code(0);
+                self.to(TaskState::Complete, "finished", now);
             }
             (_, Outcome::Interrupted { code }) => {
                 self.exit_code(code);
@@ -284,6 +290,17 @@ mod tests {
             example += &format!("//! {step:<9} {:<10} {text}\n", format!("{:?}", status.state));
         }
         assert!(include_str!("lib.rs").contains(&example), "the example must be:\n{example}");
+    }
+
+    #[test]
+    fn only_a_job_with_exit_code_0_is_complete_when_its_host_ends() {
+        for (iteration, code, state) in
+            [(Some(0), 0, TaskState::Complete), (Some(0), 143, TaskState::Failed), (None, 0, TaskState::Failed)]
+        {
+            let mut m = Machine::new(&Task { iteration, ..Task::new(TaskId(1), ServiceId(1), "web") });
+            m.outcome(Step::Wait, Outcome::Interrupted { code }, Time(1));
+            assert_eq!(m.status().state, state);
+        }
     }
 
     #[test]

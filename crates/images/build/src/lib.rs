@@ -58,7 +58,7 @@ pub use examine::unbuilt_target;
 pub use gather::{CopyPiece, Gathered, PieceOrigin};
 pub use order::{BuildFailure, BuildResultUse, Built, Order, Push};
 pub use outside::CacheOptions;
-pub use provenance::{ProvenanceOptions, without_credentials};
+pub use provenance::ProvenanceOptions;
 pub use report::{Reporter, warn};
 pub use scratch::Scratch;
 pub use service::{BuildService, NewBuild, read_order};

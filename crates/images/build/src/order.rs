@@ -100,10 +100,10 @@ pub struct BuildFailure {
 }
 
 impl BuildFailure {
-    /// Creates a failure from its text.
+    /// Creates a failure from its text, without the logins of URLs.
     #[must_use]
     pub fn new(message: impl Into<String>) -> Self {
-        Self { message: message.into(), ..Self::default() }
+        Self { message: skep_types::mask::without_credentials(&message.into()), ..Self::default() }
     }
 
     /// Creates a failure that the client has caused.

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use skep_dockerfile::{BuildStep, CopySource, FileSource, Graph, RunStep, StepMountKind, StepNetwork, StepWork};
 use skep_image::{Attestation, host_platform, package_url};
 use skep_types::Time;
+use skep_types::mask::without_credentials;
 use skep_types::reference::Reference;
 use skep_types::sync::lock;
 
@@ -77,22 +78,6 @@ impl ProvenanceOptions {
             None => ["add-hosts", "force-network-mode", "no-cache", "shm-size", "source", "target", "ulimit"].contains(&key),
         }
     }
-}
-
-/// Replaces the user and the password of each address in a text.
-#[must_use]
-pub fn without_credentials(text: &str) -> String {
-    let mut parts = text.split("://");
-    let mut out = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let server = part.split(|c: char| c.is_whitespace() || "/?#\"'".contains(c)).next().unwrap_or_default();
-        match server.rfind('@') {
-            // The digest of an image also follows this sign.
-            Some(end) if !part[end..].starts_with("@sha256:") => out.extend(["://xxxxx", &part[end..]]),
-            _ => out.extend(["://", part]),
-        }
-    }
-    out
 }
 
 fn remove_credentials(value: &mut Value) {
@@ -294,20 +279,6 @@ pub(crate) fn attestation(
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn addresses_lose_their_credentials() {
-        for (text, expected) in [
-            (
-                "git clone https://token@a.test/x && curl http://u:p@ss@b.test",
-                "git clone https://xxxxx@a.test/x && curl http://xxxxx@b.test",
-            ),
-            ("docker-image://app@sha256:1", "docker-image://app@sha256:1"),
-            ("https://a.test/@scope/x me@a.test", "https://a.test/@scope/x me@a.test"),
-        ] {
-            assert_eq!(without_credentials(text), expected);
-        }
-    }
 
     #[test]
     fn unknown_options_are_rejected_by_name() {

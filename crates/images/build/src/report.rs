@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use skep_engine_api::BuildProgress;
 use skep_types::host::Progress;
+use skep_types::mask::without_credentials;
 use tokio::sync::mpsc;
 
 use crate::key::KeyBuilder;
@@ -44,7 +45,7 @@ impl StepReport {
     /// Reports the start of a step.
     pub(crate) async fn start(reporter: &Reporter, step: usize, key: &KeyBuilder, name: &str, inputs: Vec<usize>) -> Self {
         let report = Self { reporter: reporter.clone(), step };
-        report.send(BuildProgress::Started { step, key: key.digest(), name: name.to_owned(), inputs }).await;
+        report.send(BuildProgress::Started { step, key: key.digest(), name: without_credentials(name), inputs }).await;
         report
     }
 

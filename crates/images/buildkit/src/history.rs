@@ -9,7 +9,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::stream;
 use prost::Message;
-use skep_build::without_credentials;
+use skep_types::mask::without_credentials;
 use skep_types::sync::lock;
 use tokio::sync::watch;
 use tonic::{Code, Request, Response, Status};

@@ -401,10 +401,10 @@ impl Planner<'_> {
         Ok(expanded.text)
     }
 
-    /// Returns an instruction for clients, with the values of variables as far as they are known.
+    /// Returns an instruction for clients, with the values of variables as far as they are known and not secret.
     fn shown(&self, variables: &Variables, text: &str) -> String {
         let lexer = Lexer { quotes: Quotes::Keep, keeps_unknown: true, keeps_escapes: true, ..self.lexer.clone() };
-        lexer.expand(text, variables, &self.spent).map_or_else(|_| text.to_owned(), |expanded| expanded.text)
+        lexer.expand(text, &variables.masked(), &self.spent).map_or_else(|_| text.to_owned(), |expanded| expanded.text)
     }
 
     fn instruction(&mut self, here: &mut Here, state: &mut StageState, instruction: &Instruction) -> Result<(), Fault> {
@@ -491,7 +491,7 @@ impl Planner<'_> {
             created_by.push_str(&format!(" {name}"));
             // Without BuildKit, the history has the text of the Dockerfile, so a value that no step uses is not in the image.
             if let Some(shown) = if self.request.is_classic { default } else { &value } {
-                created_by.push_str(&format!("={shown}"));
+                created_by.push_str(&format!("={}", skep_types::mask::shown_value(name, shown)));
             }
             // Without BuildKit, the environment wins over an argument of the same name.
             let is_hidden =

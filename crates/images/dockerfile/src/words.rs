@@ -45,6 +45,11 @@ impl Variables {
         self.0.iter().map(|(name, _)| name.as_str())
     }
 
+    /// Returns the variables for the output of a build and the history of its image.
+    pub(crate) fn masked(&self) -> Self {
+        Self(self.0.iter().map(|(name, value)| (name.clone(), skep_types::mask::shown_value(name, value))).collect())
+    }
+
     /// Returns `KEY=value` for each variable.
     pub(crate) fn entries(&self) -> Vec<String> {
         self.0.iter().map(|(name, value)| format!("{name}={value}")).collect()

@@ -12,6 +12,7 @@ mod fill;
 mod needs;
 mod networks;
 mod public_key;
+mod retention;
 mod routes;
 mod rules;
 #[cfg(test)]

@@ -93,8 +93,8 @@ pub trait SwarmBackend: ObjectSource {
     async fn unlock(&self, key: &str) -> ApiResult<()>;
     /// Returns the state of the managers.
     async fn status(&self) -> ApiResult<SwarmStatus>;
-    /// Returns a backup of the swarm.
-    async fn backup(&self) -> ApiResult<Vec<u8>>;
+    /// Returns a backup of the swarm. Without a key, it is encrypted with one of the swarm.
+    async fn backup(&self, key: skep_types::Secret) -> ApiResult<Vec<u8>>;
     /// Creates a swarm with a single manager from a backup. Returns the ID of this node.
     async fn restore(&self, request: RestoreRequest) -> ApiResult<NodeId>;
     /// Requests a new certificate for this host, and uses new addresses.

@@ -300,7 +300,7 @@ implement!(SwarmBackend {
     fn leave(bool) -> ApiResult<()>;
     fn unlock(&str) -> ApiResult<()>;
     fn status() -> ApiResult<SwarmStatus>;
-    fn backup() -> ApiResult<Vec<u8>>;
+    fn backup(skep_types::Secret) -> ApiResult<Vec<u8>>;
     fn restore(RestoreRequest) -> ApiResult<NodeId>;
     fn renew(skep_types::certificate::RenewRequest) -> ApiResult<()>;
     fn counts() -> Option<SwarmCounts>;

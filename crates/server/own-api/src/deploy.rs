@@ -78,4 +78,7 @@ pub struct StepView {
     pub error: String,
     /// ID of the task that has failed, or empty.
     pub task: String,
+    /// The deploy has failed after the new version has run on the files of the service.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_written: bool,
 }

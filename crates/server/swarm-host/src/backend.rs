@@ -98,7 +98,7 @@ impl SwarmBackend for SwarmHost {
         not_offered()
     }
 
-    async fn backup(&self) -> Result<Vec<u8>> {
+    async fn backup(&self, _: skep_types::Secret) -> Result<Vec<u8>> {
         not_offered()
     }
 

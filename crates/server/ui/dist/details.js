@@ -6966,15 +6966,7 @@ function backUp({ Name, schedule, isDump }) {
 				". ",
 				isDump ? "It contains the output of the service's dump command." : "The containers are frozen for the last changes, usually for less than a second."
 			]
-		}), schedule.keep && a("p", {
-			class: "waiting",
-			role: "note",
-			children: [
-				"The service keeps ",
-				schedule.keep,
-				", so this backup replaces an earlier one of the same day or period. If data was lost since then, restore first."
-			]
-		})] }),
+		}), a("p", { children: "It is kept for at least a week, and replaces no recent backup." })] }),
 		run: async () => {
 			const { Backups, Hostname } = await complete(schedule.name, "make");
 			toast(Backups.map((b) => `${b.Volume} on ${Hostname} is backed up: ${bytes(b.Size)}, of which ${bytes(b.Sent ?? 0)} were sent.`).join(" "));
@@ -7159,7 +7151,7 @@ function explainBackups() {
 		a("h2", { children: "Add backups" }),
 		a("p", { children: "Run this on your computer, with the access keys of the bucket in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY:" }),
 		a(Copy, { text: "skep protect --to s3://BUCKET/PREFIX" }),
-		a("p", { children: "The target can also be a directory that all nodes have mounted. The command writes skep-recovery.key. Keep that file outside of these servers: nothing can be restored without it." }),
+		a("p", { children: "The target can also be a directory that all nodes have mounted. The command writes skep-recovery.key below ~/.config/skep. Keep a copy outside of these servers: nothing can be restored without it." }),
 		a("div", {
 			class: "buttons",
 			children: a("button", {

@@ -184,8 +184,8 @@ impl skep_api::SwarmBackend for ClusterApi {
         self.node.status().await
     }
 
-    async fn backup(&self) -> ApiResult<Vec<u8>> {
-        self.node.backup().await
+    async fn backup(&self, key: skep_types::Secret) -> ApiResult<Vec<u8>> {
+        self.node.backup(key).await
     }
 
     async fn restore(&self, request: RestoreRequest) -> ApiResult<NodeId> {

@@ -74,7 +74,7 @@ impl SwarmBackups for HostBackups {
     async fn save_stacks(&self, target: &SwarmTarget, keep: &str, bytes: Vec<u8>) -> Result<(), String> {
         let dir = self.scratch(&self.in_memory)?;
         std::fs::write(dir.0.join(FILE), bytes).map_err(|e| format!("write the stacks to {}: {e}", dir.0.display()))?;
-        self.trees(STACKS, target).back_up(&dir.0, target.origin, keep).await.map_err(|e| e.message)
+        self.trees(STACKS, target).back_up(&dir.0, target.origin, keep, target.has_stacks).await.map_err(|e| e.message)
     }
 
     async fn save_images(&self, target: &SwarmTarget, keep: &str, images: &[SavedImage]) -> Result<Option<String>, String> {
@@ -87,7 +87,7 @@ impl SwarmBackups for HostBackups {
                 Ok(()) => {}
             }
         }
-        self.trees(IMAGES, target).back_up(&dir.0, target.origin, keep).await.map_err(|e| e.message)?;
+        self.trees(IMAGES, target).back_up(&dir.0, target.origin, keep, target.has_stacks).await.map_err(|e| e.message)?;
         Ok(lack)
     }
 

@@ -224,6 +224,19 @@ pub enum MountKind {
     Tmpfs,
 }
 
+impl ContainerSpec {
+    /// Returns the volumes and bind mounts that the container can change.
+    pub fn written_mounts(&self) -> impl Iterator<Item = &Mount> {
+        self.mounts.iter().filter(|mount| matches!(mount.kind, MountKind::Volume | MountKind::Bind) && !mount.read_only)
+    }
+
+    /// True if the container can change a volume or a bind mount.
+    #[must_use]
+    pub fn writes_files(&self) -> bool {
+        self.written_mounts().next().is_some()
+    }
+}
+
 /// Options of a bind mount.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(default)]

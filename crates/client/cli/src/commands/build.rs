@@ -8,7 +8,7 @@ mod lint;
 mod needed;
 mod options;
 mod output;
-mod private;
+pub(super) mod private;
 mod secret;
 mod view;
 
@@ -274,13 +274,18 @@ pub(super) async fn image(app: &App, words: &[String], inline: Option<&str>) -> 
     BuildCommand::read(app, &matches, inline)?.complete().await
 }
 
-/// Returns the files with passwords or private keys that a build with these options would get. The build itself reports mistakes.
-pub(super) fn private_files(app: &App, words: &[String], inline: Option<&str>) -> Option<Vec<std::path::PathBuf>> {
+/// Returns some private files that a build with these options would get. The build itself reports mistakes.
+pub(super) fn private_files(
+    app: &App,
+    words: &[String],
+    inline: Option<&str>,
+    is_private: &dyn Fn(&std::path::Path) -> bool,
+) -> Option<Vec<std::path::PathBuf>> {
     let (_, matches) = super::parse(&[&["build".to_owned()], words].concat()).ok()?;
     let build = BuildCommand::read(app, &matches, inline).ok()?;
     let graph = build.dockerfile.as_ref()?.sketch(&build.request, &Known::new()).ok()?;
     let (parts, _) = build.inputs.parts(&build.chosen, &build.request.contexts, Some(&graph)).ok()?;
-    Some(parts.private_files())
+    Some(parts.private_files(is_private))
 }
 
 async fn build(app: &App, matches: &Matches) -> Result<u8, Failure> {

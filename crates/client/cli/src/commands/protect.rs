@@ -33,7 +33,7 @@ const FAILING: Duration = Duration::from_secs(10);
 
 const FLAGS: &str = "
     --endpoint string URL of an S3 server other than that of AWS
-    --key string File with the key of the backups, which is written if it does not exist (default skep-recovery.key)
+    --key string File with the key of the backups, which is written if it does not exist (default ~/.config/skep/SWARM/skep-recovery.key)
     --off bool End the standbys and backups that no label requests
     --to string Target of the backups: s3://BUCKET/PREFIX, or a directory that all nodes have mounted
     -y --yes bool Do not prompt for confirmation
@@ -58,10 +58,11 @@ async fn protect(app: &App, matches: &Matches) -> Result<u8, Failure> {
         return Err(Failure::new(format!("conflicting options: --{flag} has no effect with --off")));
     }
     check_manager(app).await?;
-    if optional(app.unversioned().call("GET", "/skep/v1/recovery", None).await)?.is_none() {
+    let Some(report) = optional(app.unversioned().get_as::<RecoveryReport>("/skep/v1/recovery").await)? else {
         return Err(Failure::new("protect the swarm: this manager does not support protection: use a manager with Skep"));
-    }
-    let labels = app.client().await?.call("GET", "/swarm", None).await?["Spec"]["Labels"].take();
+    };
+    let swarm = app.client().await?.call("GET", "/swarm", None).await?;
+    let labels = &swarm["Spec"]["Labels"];
     let mut to = text(&labels[TO]).to_owned();
     let old_secret = text(&labels[SECRET]);
     let mut secret = old_secret.to_owned();
@@ -73,14 +74,20 @@ async fn protect(app: &App, matches: &Matches) -> Result<u8, Failure> {
         }
         (to, secret) = (String::new(), String::new());
     } else if setting.is_some() {
-        let key = RecoveryKey::find(matches, &to)?;
-        check_target(app, &key).await?;
+        let key = RecoveryKey::find(matches, text(&swarm["ID"]), &to)?;
+        key.require_lasting()?;
+        let has_backups = check_target(app, &key).await?;
         if key.access.target.starts_with('/') {
             shared::check(app, &key.access.target).await?;
         }
+        if key.access.target == to && report.time.is_some() && !has_backups {
+            let risk =
+                format!("{to} has lost the backups of this swarm, or is not mounted. The swarm starts again without them");
+            require_consent(matches.on("yes"), &risk)?;
+        }
         if let Some(zone) = matches.text("zone") {
             // The managers refuse an unknown zone, which must not leave a key file.
-            store_settings(app, &to, &secret, Some(zone)).await?;
+            store_settings(app, &to, &secret, Some(zone), false).await?;
         }
         key.write()?;
         (to, secret) = (key.access.target.clone(), store_secrets(app, key.secrets()).await?);
@@ -91,7 +98,7 @@ async fn protect(app: &App, matches: &Matches) -> Result<u8, Failure> {
         return Err(Failure::new("--zone has no effect without backups: add --to s3://BUCKET/PREFIX"));
     }
     let zone = matches.text("zone").or(labels[ZONE].as_str()).filter(|zone| !zone.is_empty() && *zone != "UTC");
-    store_settings(app, &to, &secret, Some(zone.unwrap_or_default())).await?;
+    store_settings(app, &to, &secret, Some(zone.unwrap_or_default()), setting.is_some()).await?;
     let services = apply_all(app, if to.is_empty() { "skep protect --off" } else { "skep protect" }).await?;
     if !old_secret.is_empty() && old_secret != secret {
         for name in [old_secret, &stacks_secret(old_secret)] {
@@ -161,21 +168,21 @@ pub(super) async fn await_backup(app: &App) -> Result<(), Failure> {
 
 /// Makes the target of a key file that of the swarm.
 pub(super) async fn use_key(app: &App, key: &RecoveryKey) -> Result<(), Failure> {
-    store_settings(app, &key.access.target, &store_secrets(app, key.secrets()).await?, None).await
+    store_settings(app, &key.access.target, &store_secrets(app, key.secrets()).await?, None, true).await
 }
 
-/// Fails if the manager cannot read the target, or the key does not open the backups in it.
-async fn check_target(app: &App, key: &RecoveryKey) -> Result<(), Failure> {
+/// Fails if the manager cannot read the target, or the key does not open the backups in it. Returns true if it has any.
+async fn check_target(app: &App, key: &RecoveryKey) -> Result<bool, Failure> {
     let client = app.unversioned();
-    let mut listed = client.post_as::<Vec<Backup>>("/skep/v1/backups", &key.access).await;
-    if listed.is_ok() {
-        listed = client.post_as("/skep/v1/backups", &key.of_stacks()).await;
-        // The target exists, and has no stacks yet.
-        if matches!(listed, Err(ClientError::Refused { status: 404, .. })) {
-            return Ok(());
+    let has_backups = async {
+        let volumes: Vec<Backup> = client.post_as("/skep/v1/backups", &key.access).await?;
+        match client.post_as::<Vec<Backup>>("/skep/v1/backups", &key.of_stacks()).await {
+            // The target exists, and has no stacks yet.
+            Err(ClientError::Refused { status: 404, .. }) => Ok(!volumes.is_empty()),
+            stacks => stacks.map(|stacks| !volumes.is_empty() || !stacks.is_empty()),
         }
-    }
-    listed.map(drop).map_err(|error| {
+    };
+    has_backups.await.map_err(|error: ClientError| {
         let hint = if key.is_new() { " If the target has backups already, name their key file with --key" } else { "" };
         Failure::new(format!("{}\nNothing was changed.{hint}", Failure::from(error).message))
     })
@@ -195,15 +202,18 @@ async fn store_secrets(app: &App, contents: [String; 2]) -> Result<String, Failu
     Ok(name)
 }
 
-/// Sets the labels of the swarm. Empty values remove them, and without a zone, the present one stays.
-async fn store_settings(app: &App, to: &str, secret: &str, zone: Option<&str>) -> Result<(), Failure> {
+/// Sets the labels of the swarm. Empty values remove them, and without a zone, the present one stays. `is_named` means that the user
+/// has named the target, and so accepts it as it is.
+async fn store_settings(app: &App, to: &str, secret: &str, zone: Option<&str>, is_named: bool) -> Result<(), Failure> {
     let client = app.client().await?;
     let swarm = client.call("GET", "/swarm", None).await?;
     let mut spec = swarm["Spec"].clone();
     let mut labels = spec["Labels"].as_object().cloned().unwrap_or_default();
     let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().to_string();
-    let settings = [(TO, to), (SECRET, secret), (SINCE, if secret.is_empty() { "" } else { &now })];
-    for (label, value) in settings.into_iter().chain(zone.map(|zone| (ZONE, zone))) {
+    let since = if secret.is_empty() { Some("") } else { is_named.then_some(now.as_str()) };
+    for (label, value) in
+        [(TO, to), (SECRET, secret)].into_iter().chain(since.map(|since| (SINCE, since))).chain(zone.map(|zone| (ZONE, zone)))
+    {
         if value.is_empty() {
             labels.remove(label);
         } else {

@@ -29,7 +29,7 @@ const FLAGS: &str = "
     --at string Use the last backups until this time
     --endpoint string URL of an S3 server other than that of AWS
     --from string Directory, or s3://BUCKET/PREFIX (default: the target in the key file)
-    --key string File that skep protect has written (default skep-recovery.key)
+    --key string File that skep protect has written (default skep-recovery.key, or the only one below ~/.config/skep)
     --origin list* Choose the swarm if the target has several, or the files of a volume with VOLUME=ORIGIN
     --rehearse bool Write nothing to the target, order no certificates, send no alerts, and start no scheduled jobs
     --replace bool Take the place of the lost swarm
@@ -236,6 +236,9 @@ async fn recover(app: &App, matches: &Matches) -> Result<u8, Failure> {
         }
     }
     let replace = replaces(matches)?;
+    if replace {
+        key.require_lasting()?;
+    }
     let is_new_swarm = begin_swarm(app, &key).await?;
     let info = check_manager(app).await?;
     let mut recovery = Recovery {

@@ -70,8 +70,11 @@ const CA: &str = "
     -q --quiet bool Suppress progress output
     --rotate bool Rotate the swarm CA - if no certificate or key are provided, new ones will be generated";
 const STATUS: &str = "--format string Output format: table or json (default table)";
+const BACKUP: &str =
+    "--key string Key file, which is written if it does not exist (default: the unlock key, or the key of skep protect)";
 const RESTORE: &str = "
     --advertise-addr string Advertised address (format: <ip|interface>[:port])
+    --key string Key file of the backup, or that of skep protect
     --listen-addr string Listen address (format: <ip|interface>[:port])
     --unlock-key string Unlock key at the time of an encrypted backup (default: environment variable SKEP_UNLOCK_KEY)";
 const RENEW: &str = "
@@ -127,10 +130,10 @@ pub const GROUP: Command = Command::group(
         ),
         Command::new(
             "backup",
-            "FILE",
-            "Save the state of the swarm, including its keys, to a file (\"-\" for STDOUT)",
+            "[OPTIONS] FILE",
+            "Save the state of the swarm, including its keys, to an encrypted file (\"-\" for STDOUT)",
             Arity::Exactly(1),
-            &[],
+            &[BACKUP],
             |a, m| Box::pin(keep::backup(a, m)),
         ),
         Command::new(

@@ -17,10 +17,13 @@ mod paths;
 mod plan;
 mod platforms;
 mod preview;
+mod production;
+mod pulls;
 mod select;
 mod send;
 mod sources;
 mod start;
+mod variables;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
@@ -37,10 +40,12 @@ use self::files::ProjectFiles;
 use self::mounts::Surroundings;
 use self::plan::StackChange;
 use self::preview::PreviewRequest;
+use self::production::LiveFiles;
 use self::send::Uploads;
 use self::start::DeployedServices;
 use super::stack::host_port::add_host_ports;
 use super::stack::managed::{ManagedDeploy, show_log};
+use super::stack::request::Lookups;
 use super::stack::source;
 use crate::app::{App, Failure};
 use crate::grammar::{Arity, Command, Matches};
@@ -57,11 +62,11 @@ const FLAGS: &str = "
     --from string Address of the engine for --build-here
     --no-build bool Use the images of the last build
     --preview string Deploy a second stack with this name, which ends on its own
-    --pull string When to look up images in their registry: always, missing or never
+    --pull string When to take images from their registry: always, missing (the default) or never
     --wait bool Wait until the services run (the default)
-    --with-external bool Let the preview use external secrets, configs, networks and volumes
+    --with-external bool Let the preview use external objects, and the files and passwords of its stack
     --with-registry-auth bool Send registry authentication details to Swarm agents
-    -y --yes bool Do not ask before services or protections are removed, or tasks would have to wait";
+    -y --yes bool Agree to all questions, such as those about removed services or protections";
 
 /// `up`.
 pub(super) const UP: Command = Command::new(
@@ -104,12 +109,12 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
         }
         None => preview::check_ordinary(&name, &existing)?,
     }
-    let ProjectFiles { project, directory, name: main, .. } = &mut files;
+    let ProjectFiles { project, directory, name: main, dotenv, .. } = &mut files;
     project.adapt(main)?;
     if let Some(policy) = matches.text("pull") {
         project.set_pull_policy(policy);
     }
-    let shared = preview.as_ref().map(|preview| preview.change(project, main)).transpose()?.unwrap_or_default();
+    let mut shared = preview.as_ref().map(|preview| preview.change(project, main)).transpose()?.unwrap_or_default();
     let mut builds = project.take_builds(&name, directory)?;
     let mut stack = match &preview {
         Some(_) => preview::convert(project, &name, directory, &mut builds)?,
@@ -118,6 +123,9 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let selected = select::with_dependencies(project, &stack, keys)?;
     builds
         .retain(|build| stack.services.iter().any(|service| selected.contains(&service.name) && service.image == build.image));
+    if let Some(preview) = &preview {
+        shared.extend(preview.permit(production::shared(app, main, &stack, project, directory, dotenv).await?)?);
+    }
     for object in shared {
         print(&format!("{name} shares {object} with others\n"))?;
     }
@@ -127,7 +135,7 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let manager = text(&info["Swarm"]["NodeID"]);
     let mut before = DeployedServices::read(app.client().await?, &name).await?;
     let (mut uploads, mut notes, mut context) =
-        provide_files(app, &mut stack, &before, directory, manager, preview.is_some()).await?;
+        provide_files(app, &mut stack, &builds, &before, directory, manager, preview.as_ref()).await?;
     // The mounts and nodes of a service also depend on the others.
     context.unselected = stack.services.extract_if(.., |service| !selected.contains(&service.name)).collect();
     uploads.keep_for(&stack);
@@ -136,7 +144,12 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
         // A build can take long.
         before = DeployedServices::read(app.client().await?, &name).await?;
     }
-    image_volumes::add(app, &mut stack, &before, &outdated, matches.on("with-registry-auth"), &mut notes).await?;
+    let lookups = checks::look_up(app, matches, &stack, &before).await?;
+    sources::add_labels(&mut stack, &builds, &before, &lookups, !matches.on("no-build"));
+    let sends_credentials = matches.on("with-registry-auth");
+    let unreadable = image_volumes::add(app, &mut stack, &before, &lookups, &outdated, sends_credentials, &mut notes).await;
+    context.questions.extend(unreadable);
+    context.questions.extend(pulls::questions(app, &stack, &before, &lookups).await?);
     add_host_ports(app, &mut stack).await?;
     let mut end = None;
     if let Some(preview) = &preview {
@@ -152,16 +165,22 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
         before.names().map(str::to_owned).collect()
     };
     let is_built = builds.is_empty() || matches.on("no-build") || !matches.on("dry-run");
-    let prepared = PreparedDeploy { stack, before, uploads, notes, outdated, is_built, context };
+    let has_new_services = selected.iter().any(|name| before.spec(name).is_none());
+    let prepared = PreparedDeploy { stack, before, lookups, uploads, notes, outdated, is_built, context };
     if let Some(result) = deploy(app, matches, directory, prepared).await? {
         return Ok(result);
     }
-    show_addresses(app, &name, preview.as_ref(), text(&info["Swarm"]["NodeAddr"])).await?;
+    let errors =
+        show_addresses(app, &name, preview.as_ref(), text(&info["Swarm"]["NodeAddr"]), &selected, has_new_services).await?;
     if let (Some(preview), Some(end)) = (preview, end) {
         preview::warn_without_userns(app, &name).await;
         print(&preview.summary(&name, end, &program(app)))?;
     }
-    Ok(0)
+    if errors.is_empty() {
+        return Ok(0);
+    }
+    let remedy = "If that status is expected, give the service deploy.update_config.failure_action: continue";
+    Err(Failure::new(format!("{}\nFor details: {} stack logs {name}. {remedy}", errors.join("\n"), program(app))))
 }
 
 /// Builds the images. Returns those that a dry run would replace.
@@ -239,18 +258,24 @@ async fn warn_about_second_stack(app: &App, matches: &Matches, files: &ProjectFi
 async fn provide_files(
     app: &App,
     stack: &mut Stack,
+    builds: &[ServiceBuild],
     deployed: &DeployedServices,
     directory: &Path,
     manager: &str,
-    is_preview: bool,
+    preview: Option<&PreviewRequest>,
 ) -> Result<(Uploads, BTreeMap<String, Vec<String>>, GoalContext), Failure> {
-    let in_use = deployed.binds_in_use();
+    let (in_use, copies) = (&deployed.binds_in_use(), &deployed.copies());
     let has_binds =
         stack.services.iter().flat_map(|service| mounts::mounts(&service.body)).any(|mount| mount["Type"] == "bind");
-    // A preview must not write to the directories of its stack.
-    let is_on_node = has_binds && !is_preview && send::is_on_node(app, directory).await?;
-    let needs = mounts::decide(stack, &Surroundings { directory, is_on_node, in_use: &in_use, examine: &pack::examine });
-    let uploads = Uploads::pack(app, stack, &needs, deployed).await?;
+    // A preview must neither write to the directories of its stack, nor get their data.
+    let is_on_node = has_binds && preview.is_none() && send::is_on_node(app, directory).await?;
+    let live = match preview {
+        Some(preview) if !preview.with_external => LiveFiles::find(app, stack, builds, directory).await?,
+        _ => LiveFiles::default(),
+    };
+    let mut needs = mounts::decide(stack, &Surroundings { directory, is_on_node, in_use, copies, examine: &pack::examine });
+    let mut uploads = Uploads::pack(app, stack, &needs, deployed, &live, preview.is_some()).await?;
+    needs.questions.append(&mut uploads.questions);
     let project = is_on_node.then(|| directory.display().to_string());
     let mut paths = BTreeMap::new();
     // A pipeline may have replaced them a moment ago, which the managers do not know yet.
@@ -266,6 +291,7 @@ async fn provide_files(
 struct PreparedDeploy {
     stack: Stack,
     before: DeployedServices,
+    lookups: Lookups,
     uploads: Uploads,
     /// Lines of the plan, by service.
     notes: BTreeMap<String, Vec<String>>,
@@ -278,22 +304,27 @@ struct PreparedDeploy {
 
 /// Updates the swarm to match the stack. Returns the exit code of `--dry-run`.
 async fn deploy(app: &App, matches: &Matches, directory: &Path, prepared: PreparedDeploy) -> Result<Option<u8>, Failure> {
-    let PreparedDeploy { stack, before, uploads, notes, outdated, is_built, mut context } = prepared;
-    // A service that exists has run like this already.
-    let is_new =
-        |name: &String| stack.services.iter().any(|one| one.name == *name) && before.names().all(|other| other != name);
-    let questions: Vec<String> = context.questions.drain(..).filter(|(name, _)| is_new(name)).map(|(_, text)| text).collect();
-    let PlannedStack { mut request, plan, is_exact, unpinned } = checks::plan(app, matches, &stack, &before, context).await?;
+    let PreparedDeploy { stack, before, lookups, uploads, notes, outdated, is_built, mut context } = prepared;
+    let is_selected = |name: &String| stack.services.iter().any(|one| one.name == *name);
+    let mut questions: BTreeSet<String> =
+        context.questions.drain(..).filter(|(name, _)| is_selected(name)).map(|(_, text)| text).collect();
+    questions.extend(stack.services.iter().filter_map(|one| variables::question(&stack, one, before.spec(&one.name)?)));
+    let PlannedStack { mut request, plan, is_exact, unpinned } =
+        checks::plan(app, matches, &stack, &before, &lookups, context).await?;
     let change = StackChange { stack: &stack, plan: &plan, is_exact: is_exact && is_built, outdated: &outdated, notes: &notes };
-    print(&change.text())?;
+    print(&(change.text() + &pulls::newer(app, &stack, &lookups)))?;
     plan.warnings.iter().for_each(|warning| warn(warning));
     if !is_built && change.is_empty() {
-        warn("Nothing was built: other build arguments or base images only show without --dry-run");
+        warn("Nothing was built: other base images only show without --dry-run");
+    }
+    let risks: Vec<String> = change.risks().into_iter().chain(questions).collect();
+    if matches.on("dry-run") || matches.on("yes") {
+        risks.iter().for_each(|risk| warn(risk));
     }
     if matches.on("dry-run") {
         return Ok(Some(if change.is_empty() { 0 } else { HAS_CHANGES }));
     }
-    ask(matches, &[change.risks(), questions].concat())?;
+    ask(matches, &risks)?;
     let known_losses = if change.is_empty() { None } else { losses::read(app).await };
     uploads.send(app, &stack).await?;
     // An unchanged stack is only a success if it runs.
@@ -357,14 +388,24 @@ pub(super) fn ask(matches: &Matches, risks: &[String]) -> Result<(), Failure> {
 
 /// Requests the addresses of the stack once, and shows the results. A service that does not answer is no error of the deploy.
 pub(super) async fn show_stack_addresses(app: &App, stack: &str, node: &str) -> Result<(), Failure> {
-    show_addresses(app, stack, None, node).await
+    show_addresses(app, stack, None, node, &BTreeSet::new(), false).await.map(drop)
 }
 
-async fn show_addresses(app: &App, stack: &str, preview: Option<&PreviewRequest>, node: &str) -> Result<(), Failure> {
+/// Returns the errors with which the addresses of the `deployed` services answer.
+async fn show_addresses(
+    app: &App,
+    stack: &str,
+    preview: Option<&PreviewRequest>,
+    node: &str,
+    deployed: &BTreeSet<String>,
+    has_new_services: bool,
+) -> Result<Vec<String>, Failure> {
     let mut services = address::services(app.client().await?, stack).await?;
     services.retain(|service| service["Spec"]["Labels"][STOPPED_LABEL].is_null());
     address::add_traefik_hosts(app, &mut services).await;
-    let checked = address::check_all(app, address::addresses(&services, node)).await;
+    let judged = address::judged(&services, deployed);
+    let starting = if has_new_services { judged.clone() } else { BTreeSet::new() };
+    let checked = address::check_all(app, address::addresses(&services, node), &starting).await;
     print(&address::report(&checked, node, preview.map(|preview| preview.name.as_str())))?;
     let uncertified: BTreeSet<&str> = checked.iter().filter_map(CheckedAddress::uncertified_service).collect();
     for service in services.iter().filter(|service| uncertified.contains(text(&service["Spec"]["Name"]))) {
@@ -377,7 +418,7 @@ async fn show_addresses(app: &App, stack: &str, preview: Option<&PreviewRequest>
         let task = DeployedServices::read(app.client().await?, stack).await?.running_task(service);
         show_log(app, service, task.as_deref().unwrap_or(service)).await;
     }
-    Ok(())
+    Ok(checked.iter().filter_map(|one| one.error(&judged)).collect())
 }
 
 /// Returns a string of a JSON value.

@@ -63,7 +63,7 @@ const TARGET: &str = "
     --endpoint string URL of an S3 server other than that of AWS
     --key string File with the key of the backups";
 const BACKUP: &str = "
-    --keep string Numbers of daily, weekly, monthly and yearly backups to keep, such as \"7d 4w 12m\"
+    --keep string Numbers of hourly, daily, weekly, monthly and yearly backups to keep after a week, such as \"7d 4w 12m\"
     --to string Directory, or s3://BUCKET/PREFIX (default: the target of the scheduled backups)";
 const FROM: &str = "--from string Directory, or s3://BUCKET/PREFIX (default: the target of the scheduled backups)";
 const BACKUPS: &str = "

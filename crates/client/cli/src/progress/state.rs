@@ -179,8 +179,10 @@ pub(super) fn job_failure<'a>(service: &Value, tasks: &'a [Value]) -> Option<&'a
         Some(job) => job["TotalCompletions"].as_u64().unwrap_or(1),
         None => mode.get("GlobalJob").map(|_| 1)?,
     };
+    let runs_once =
+        policy.is_null() && skep_options::TRIGGERS.iter().any(|label| service["Spec"]["Labels"][*label].is_string());
     // Attempts without a limit only pause while a node accepts no tasks.
-    if policy["Condition"] != "none" && policy["MaxAttempts"].as_u64().unwrap_or(0) == 0 {
+    if !runs_once && policy["Condition"] != "none" && policy["MaxAttempts"].as_u64().unwrap_or(0) == 0 {
         return None;
     }
     let mut slots: BTreeMap<(u64, &str), Vec<&Value>> = BTreeMap::new();
@@ -352,9 +354,12 @@ mod tests {
         let two = json!({"ReplicatedJob": {"TotalCompletions": 2}});
         let failed = task(0, "shutdown", "failed", "a");
         let done = task(1, "complete", "complete", "b");
-        for service in
-            [job(two.clone(), json!({"Condition": "none"})), job(json!({"GlobalJob": {}}), json!({"MaxAttempts": 2}))]
-        {
+        let scheduled = json!({"Spec": {"Mode": two, "Labels": {"skep.schedule": "@daily"}}});
+        for service in [
+            job(two.clone(), json!({"Condition": "none"})),
+            job(json!({"GlobalJob": {}}), json!({"MaxAttempts": 2})),
+            scheduled,
+        ] {
             let has_failed =
                 |tasks: &[&Value]| job_failure(&service, &tasks.iter().copied().cloned().collect::<Vec<_>>()).is_some();
             assert!(has_failed(&[&failed, &done]));

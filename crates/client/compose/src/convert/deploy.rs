@@ -39,10 +39,11 @@ impl StackBuilder<'_> {
             body.maybe("Name", text(port, "name"));
             body.put("Protocol", text(port, "protocol").unwrap_or("tcp"));
             body.maybe("TargetPort", number("target")).maybe("PublishedPort", number("published"));
-            body.put("PublishMode", text(port, "mode").unwrap_or("ingress"));
-            if self.project.is_compose {
-                body.maybe("HostIP", text(port, "host_ip"));
-            }
+            let address = text(port, "host_ip").filter(|address| !matches!(*address, "" | "0.0.0.0" | "::"));
+            // The routing mesh cannot be limited to an IPv6 address.
+            let is_ipv6 = address.is_some_and(|address| address.contains(':'));
+            body.put("PublishMode", if is_ipv6 { "host" } else { text(port, "mode").unwrap_or("ingress") });
+            body.maybe("HostIP", address);
             ports.push(body.done());
         }
         let key = |p: &JsonValue| {

@@ -52,6 +52,10 @@ pub fn swarm_name(stack: &str, key: &str) -> String {
     format!("{stack}_{start}-{}", &digest("", key.as_bytes(), 1)[..SHORT])
 }
 
+pub(crate) fn secret_digest(name: &str, bytes: &[u8]) -> String {
+    digest(name, bytes, ROUNDS)
+}
+
 /// Returns a digest that identifies the content. It depends on the name, too, so that equal secrets with different
 /// names have different digests.
 fn digest(name: &str, bytes: &[u8], rounds: usize) -> String {

@@ -145,6 +145,7 @@ impl Loader<'_> {
                         self.report.error(&item.at, TOO_LARGE);
                         break;
                     }
+                    self.note_variables(path, &item.at, &variables);
                     for (key, value) in variables {
                         if let Some(value) = value {
                             found.insert(key, MappingEntry { key_at: item.at.clone(), node: YamlNode::text(&item.at, value) });

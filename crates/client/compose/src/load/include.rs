@@ -60,7 +60,10 @@ impl Loader<'_> {
             let bytes = if needed { self.bytes(&path, &item.at, &shown) } else { self.optional(&path, &item.at, &shown) };
             let Some(bytes) = bytes.flatten() else { continue };
             match dotenv::parse_after(&shown, &bytes, &outer, variables.clone(), false, &mut self.report) {
-                Ok(found) => variables.extend(found.into_iter().filter_map(|(name, value)| Some((name, value?)))),
+                Ok(found) => {
+                    self.note_variables(&path, &item.at, &found);
+                    variables.extend(found.into_iter().filter_map(|(name, value)| Some((name, value?))));
+                }
                 Err(error) => self.report.error(&error.position, error.text),
             }
         }

@@ -469,12 +469,13 @@ services:
             "services.web.depends_on.db.condition",
             "services.web.depends_on.db.restart",
             "services.web.networks.default.ipv4_address",
-            "services.web.ports.0",
             "services.web.volumes.0",
             "services.web.deploy.resources.reservations.devices",
             "services.db.deploy.labels.swarm.cronjob.schedule",
         ]
     );
+    let web = stack.services.iter().find(|service| service.key == "web").unwrap();
+    assert_eq!(web.body["EndpointSpec"]["Ports"][0]["HostIP"], "127.0.0.1");
     assert_eq!(stack.warnings[0].to_string().split(": ").take(2).collect::<Vec<_>>(), ["a.yml:5:5", "services.web.build"]);
 }
 

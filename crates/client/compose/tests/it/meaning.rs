@@ -123,7 +123,7 @@ fn keys_become_fields_of_the_service() {
 fn dependencies_order_services_and_builds() {
     let file = "services:
   app: {build: app, depends_on: {migrate: {condition: service_completed_successfully}, gone: {condition: service_started, required: false}}}
-  db: {image: i, pull_policy: missing}
+  db: {image: i}
   migrate: {build: {context: m, additional_contexts: {base: 'service:tools'}}, depends_on: {db: {condition: service_healthy}}}
   tools: {build: tools}";
     let builds = project(file).unwrap().take_builds("app", Path::new("/x")).unwrap();

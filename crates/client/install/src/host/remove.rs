@@ -25,9 +25,10 @@ pub(super) async fn remove(app: &App, matches: &Matches) -> Result<u8, Failure> 
     let mut members = Members::load(app).await?;
     let found: Result<Vec<Value>, String> = matches.args().iter().map(|n| member::find(&members.nodes, n).cloned()).collect();
     let (nodes, is_lost) = (found?, matches.on("lost"));
-    if is_lost && matches.on("keep-data") {
-        return Err(Failure::new("--lost does not connect to the host: use it without --keep-data"));
+    if is_lost && let Some(flag) = ["keep-data", "delete-data"].into_iter().find(|flag| matches.on(flag)) {
+        return Err(Failure::new(format!("--lost does not connect to the host: use it without --{flag}")));
     }
+    let keep_data = crate::install::keeps_data(matches)?;
     for node in &nodes {
         check(node, is_lost, members.is_local(node))?;
         if members.is_serving(node) {
@@ -45,7 +46,6 @@ pub(super) async fn remove(app: &App, matches: &Matches) -> Result<u8, Failure> 
                 .map_err(|e| format!("{}: {e}", member::name(node)))?;
         }
     }
-    let keep_data = matches.on("keep-data");
     let names: Vec<&str> = nodes.iter().map(member::name).collect();
     let is_forced = matches.on("force");
     let risks = volumes::describe_risks(app, &nodes.iter().collect::<Vec<_>>(), !is_lost && !is_forced).await?;
@@ -151,8 +151,8 @@ async fn uninstall(members: &Members<'_>, node: &Value, keep_data: bool) -> Resu
         if info["Swarm"]["ControlAvailable"] == true { Err("its daemon is still a manager".to_owned()) } else { Ok(()) }
     };
     wait_until(DEMOTION_LIMIT, has_noticed).await?;
-    let keep = if keep_data { " --keep-data" } else { "" };
-    session.run(&format!("skep uninstall --force{keep} < /dev/null")).await?;
+    let data = if keep_data { "--keep-data" } else { "--delete-data" };
+    session.run(&format!("skep uninstall --force {data} < /dev/null")).await?;
     forget(members, node).await
 }
 

@@ -8,5 +8,6 @@ pub(super) const INSTALL: &str = "
     --token-file string File with the join token (\"-\" for STDIN)";
 /// Flags of `uninstall`.
 pub(super) const UNINSTALL: &str = "
+    --delete-data bool Also delete images, volumes and other data
     -f --force bool Do not prompt for confirmation
-    --keep-data bool Keep images, volumes and other data";
+    --keep-data bool Keep images, volumes and other data (the default)";

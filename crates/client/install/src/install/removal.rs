@@ -1,4 +1,4 @@
-//! `uninstall`: removes everything that Skep has created on this host, and checks that nothing is left.
+//! `uninstall`: removes everything that Skep has created on this host, and its data only on request.
 
 use std::os::unix::net::UnixStream;
 use std::path::Path;
@@ -26,7 +26,7 @@ const STOP_LIMIT: Duration = Duration::from_secs(120);
 
 pub(super) async fn uninstall(_: &App, matches: &Matches) -> Result<u8, Failure> {
     require_root()?;
-    let keep_data = matches.on("keep-data");
+    let keep_data = super::keeps_data(matches)?;
     let client = daemon();
     let info = client.call("GET", "/info", None).await.ok();
     let places = [PROGRAM, unit::UNIT, EXEC_ROOT, DATA_ROOT];

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use skep_plan::certificates::CheckError;
+use skep_plan::underlay::public_address;
 use skep_state::Store;
 use skep_types::NodeId;
 use skep_types::entry::ChallengeAnswer;
@@ -93,11 +94,12 @@ fn alternatives(all: &[String]) -> String {
 pub(super) fn advice(store: &Store, name: &str, found: &Misdirected) -> String {
     let addresses = |node: &Node| -> Vec<IpAddr> {
         let six = node.description.ipv6.iter().flatten().map(|addr| IpAddr::from(*addr));
-        node.addr.map(IpAddr::from).into_iter().chain(six).collect()
+        node.addr.into_iter().chain(public_address(node)).map(IpAddr::from).chain(six).collect()
     };
     // Visitors cannot connect to a node behind a router.
     let entries = store.nodes().filter(|node| has_entry(store, node) && !node.underlay.is_behind_router);
-    let own: Vec<String> = entries.filter_map(|node| node.addr).take(MAX_NAMED).map(|addr| addr.to_string()).collect();
+    let own: Vec<String> =
+        entries.filter_map(|node| public_address(node).or(node.addr)).take(MAX_NAMED).map(|addr| addr.to_string()).collect();
     let Some(given) = &found.addresses else {
         return format!("the leader cannot look up {name} ({}): check the name servers in its /etc/resolv.conf", found.reason);
     };

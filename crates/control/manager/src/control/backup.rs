@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
-use skep_options::backup::{Backup, SECRET, TO, ZONE};
+use skep_options::backup::{Backup, KEEP, SECRET, TO, ZONE};
 use skep_plan::backups;
 use skep_state::Store;
 use skep_types::Time;
 use skep_types::backup::{BackupAccess, BackupItem, NODE};
 use skep_types::control::ControlError;
 use skep_types::file::FileKind;
+use skep_types::migrations::PREVIOUS;
 use skep_types::object::{Node, Service};
+use skep_units::retention::{Period, Retention};
 
 use super::lookup;
 use crate::error::invalid;
@@ -65,6 +67,21 @@ fn check_key(store: &Store, old: &Service, settings: &Backup, new: &BackupAccess
     ))
 }
 
+/// Rejects a retention with hours while a node has release 0.3.0, which would make no backups with it.
+fn check_hours(store: &Store, settings: &Backup) -> Result<(), String> {
+    let has_hours =
+        settings.keep.parse::<Retention>().is_ok_and(|keep| keep.counts().any(|(period, _)| period == Period::Hour));
+    match store.nodes().find(|node| node.description.form == PREVIOUS.objects) {
+        Some(node) if has_hours => Err(format!(
+            "label {KEEP}={}: {} runs {}, which does not support hours: upgrade it first",
+            settings.keep,
+            node.name(),
+            PREVIOUS.version
+        )),
+        _ => Ok(()),
+    }
+}
+
 /// Sets the state of the backups of a service with a new spec. `old` is the service before an update.
 pub(super) fn set(
     store: &Store,
@@ -78,6 +95,9 @@ pub(super) fn set(
         Some(settings) => {
             let keys = access(store, settings).map_err(invalid)?;
             old.map_or(Ok(()), |old| check_key(store, old, settings, &keys)).map_err(invalid)?;
+            if old.is_none_or(|old| old.spec.labels.get(KEEP) != service.spec.labels.get(KEEP)) {
+                check_hours(store, settings).map_err(invalid)?;
+            }
             // A service can still be changed after the node with its backups was removed.
             if old.is_none_or(|old| old.spec.labels.get(TO) != service.spec.labels.get(TO)) {
                 keeper(store, settings).map_err(invalid)?;

@@ -188,6 +188,26 @@ fn node_error(node: &Node) -> String {
     }
 }
 
+/// Returns the start and the end of the validity of the certificate in a secret.
+fn validity(store: &Store, secret: &str) -> Option<(Time, Time)> {
+    let (from, until) = read_certificate(store.file_by_name(FileKind::Secret, secret)?).ok()?.validity;
+    Some((ca::time(from), ca::time(until)))
+}
+
+fn expiry(store: &Store, host: &str, secret: &str, now: Time) -> Option<String> {
+    certificates::own_expiry(host, secret, validity(store, secret)?, now)
+}
+
+/// Returns the services whose label names a certificate that has expired or soon will, each with the text for users.
+pub(crate) fn expiring_certificates(store: &Store, now: Time) -> BTreeMap<ServiceId, String> {
+    let named: BTreeMap<ServiceId, &str> = store.hosts().map(|(name, id)| (id, name.host.as_str())).collect();
+    let problem = |(id, host): (ServiceId, &str)| {
+        let secret = store.service(id)?.spec.labels.get(hosts::CERTIFICATE)?;
+        Some((id, expiry(store, host, secret, now)?))
+    };
+    named.into_iter().filter_map(problem).collect()
+}
+
 /// Returns all host names with the state of their certificates.
 pub(crate) fn status(store: &Store, now: Time) -> EntryStatus {
     let mut services: BTreeMap<ServiceId, Option<String>> = BTreeMap::new();
@@ -205,10 +225,7 @@ pub(crate) fn status(store: &Store, now: Time) -> EntryStatus {
         status.redirect = options.rules.redirect.as_ref().map(|to| to.host.clone()).filter(|host| *host != name.host);
         // The warning of the service is listed with its first host name.
         status.warnings = warning.take().into_iter().chain(warnings.of_route(name, service, options, certificate)).collect();
-        if let Some(secret) = certificate.filter(|_| status.expires.is_some_and(|expires| expires <= now)) {
-            let advice = format!("create another secret and change the label {}", hosts::CERTIFICATE);
-            status.warnings.push(format!("{}: its certificate {secret} has expired: {advice}", name.host));
-        }
+        status.warnings.extend(certificate.and_then(|secret| expiry(store, &name.host, secret, now)));
         if let Some(text) = failing.get(service.spec.name.as_str()) {
             status.is_failing = true;
             status.warnings.push(format!("{}: {text}", name.host));
@@ -263,9 +280,7 @@ fn host_status(store: &Store, name: &HostPath, service: &Service, certificate: O
         is_failing: false,
     };
     if let Some(secret) = certificate {
-        let file = store.file_by_name(FileKind::Secret, secret);
-        let read = file.and_then(|file| read_certificate(file).ok());
-        status.expires = read.map(|read| ca::time(read.validity.1));
+        status.expires = validity(store, secret).map(|(_, until)| until);
     } else if let Some(site) = certificates::managing_site(store, &name.host) {
         status.expires = certificates::served(store, &name.host).map(|certificate| certificate.until);
         status.renews = certificates::renewal(site).map(|at| if site.is_renewal_requested { now } else { at });

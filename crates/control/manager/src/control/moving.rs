@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use skep_plan::constraint::{fits_all, repinned};
 use skep_plan::moving::{Verdict, carrier, change, in_progress, moved_users, slot_volumes};
-use skep_plan::volume::{User, has_files, names, tied, users};
+use skep_plan::volume::{User, has_files, is_disputed, names, tied, users};
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::moving::{FoundVolume, MoveRequest, MoveStep, MoveView, VolumeAction, VolumeMove, VolumeOrder, VolumeReport};
@@ -255,6 +255,11 @@ fn find(store: &Store, volume: &str, from: Option<NodeId>, target: &Node, repin:
     let host = &target.description.hostname;
     if from == target.id {
         return Err(refused(format!("{volume} is on {host} already")));
+    }
+    if let Some(name) = volumes.iter().find(|name| store.volume(name).is_some_and(|record| is_disputed(store, record))) {
+        return Err(refused(format!(
+            "another node may have newer files of {name}: choose them first, with skep volume use {name} NODE"
+        )));
     }
     let own = first.service.volume_move.as_deref().filter(|state| state.step < MoveStep::Switched);
     if let Some(state) = own.or_else(|| volumes.iter().find_map(|name| Some(in_progress(store, name)?.1))) {

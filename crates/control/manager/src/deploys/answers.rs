@@ -1,12 +1,13 @@
 //! Requests the answers by which `skep_plan::deploy::answers` judges a deploy.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
-use skep_plan::deploy::answers::{self, SURVEY_LIMIT, Stage};
+use skep_plan::deploy::answers::{self, SURVEY_LIMIT, Stage, Survey, SurveyedTask};
+use skep_plan::deploy::overlap;
 use skep_state::Store;
 use skep_types::TaskId;
 use skep_types::answers::{Answer, PortAnswers, Probe, ProbeRequest, StackAddress, WatchedAddress};
@@ -46,6 +47,8 @@ pub trait Prober: Send + Sync + 'static {
 pub(super) struct Baseline {
     probes: BTreeMap<String, Probe>,
     addresses: Vec<WatchedAddress>,
+    /// Services whose only task listens on no port.
+    workers: BTreeSet<String>,
 }
 
 impl Baseline {
@@ -54,24 +57,39 @@ impl Baseline {
         let store = shared.store();
         // The start of the deploy reports an invalid order.
         let steps = skep_plan::deploy::steps(&store, stack, order).unwrap_or_default();
-        let Some(survey) = answers::survey(&store, stack, &steps) else { return Self::default() };
+        let workers = overlap::candidates(&store, &steps).into_iter().map(|(service, task)| async move {
+            let request = ProbeRequest { host: String::new(), ports: Some(BTreeSet::new()), limit: SURVEY_LIMIT };
+            probe(shared, task, &request).await?.is_empty().then_some(service)
+        });
+        let (workers, baseline) =
+            tokio::join!(join_all(workers), Self::of_answers(shared, answers::survey(&store, stack, &steps)));
+        Self { workers: workers.into_iter().flatten().collect(), ..baseline }
+    }
+
+    async fn of_answers(shared: &Shared, survey: Option<Survey>) -> Self {
+        let Some(survey) = survey else { return Self::default() };
         let patience = survey.patience;
-        let probes = survey.tasks.into_iter().map(|(service, task, request)| async move {
+        let probes = survey.tasks.into_iter().map(|SurveyedTask { service, task, request, patience, interrupts }| async move {
             let before = probe(shared, task, &request).await.filter(|ports| !ports.is_empty())?;
-            Some((service, Probe { host: request.host, before: before.into_iter().collect(), patience }))
+            Some((service, Probe { host: request.host, before: before.into_iter().collect(), patience, interrupts }))
         });
         let addresses = survey.addresses.into_iter().map(|(service, address)| async move {
             let before = visit(shared, &address, SURVEY_LIMIT).await;
             before.is_good().then_some(WatchedAddress { service, address, before, bad: None, patience })
         });
         let (probes, addresses) = tokio::join!(join_all(probes), join_all(addresses));
-        Self { probes: probes.into_iter().flatten().collect(), addresses: addresses.into_iter().flatten().collect() }
+        Self {
+            probes: probes.into_iter().flatten().collect(),
+            addresses: addresses.into_iter().flatten().collect(),
+            ..Self::default()
+        }
     }
 
     /// Adds the expectations to a new deploy.
     pub(super) fn apply(&self, deploy: &mut Deploy) {
         for step in deploy.steps.iter_mut().filter(|step| step.change == StepChange::Update) {
             step.probe = self.probes.get(&step.service).cloned();
+            step.stops_first = self.workers.contains(&step.service);
             deploy.addresses.clone_from(&self.addresses);
         }
     }

@@ -178,9 +178,7 @@ mod tests {
         };
         let (mut manager, mut worker) = (node(1, Role::Manager), node(2, Role::Worker));
         let claim = VolumeClaim { name: "pg".to_owned(), generation: 3, files: ClaimedFiles::Any };
-        manager
-            .volumes
-            .insert("pg".to_owned(), VolumeRecord { claim, holder: MANAGER, since: Time(1), apart: BTreeSet::new() });
+        manager.volumes.insert("pg".to_owned(), VolumeRecord::new(claim, MANAGER, Time(1)));
         worker.description.volumes = Some(volumes(reported));
         let mut store = Store::default();
         let ops = [manager, worker].map(|node| Op::PutNode(Box::new(node)));

@@ -56,7 +56,7 @@ async fn read(
 ) -> Result<(SwarmTarget, StoredBackup, SwarmBackup), String> {
     let RecoveryRequest { target: location, access, stacks_key, origin, until, .. } = request.clone();
     let access = BackupAccess { key: stacks_key, ..access };
-    let mut target = SwarmTarget { location, access, origin: origin.unwrap_or_default(), until };
+    let mut target = SwarmTarget { location, access, origin: origin.unwrap_or_default(), until, has_stacks: false };
     if origin.is_none() {
         let listed = backups.list(&target).await?;
         target.origin = recovery::choose(store, &listed, until).map_err(|found| ambiguous(&target.location, &found))?;

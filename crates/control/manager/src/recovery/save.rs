@@ -7,13 +7,13 @@ use std::time::Duration;
 use skep_options::protect::{KEEP, SINCE, stacks_secret};
 use skep_plan::recovery;
 use skep_state::{ObjectKey, Op, Store, Transaction, encode_backup};
-use skep_types::Time;
 use skep_types::backoff::Backoff;
 use skep_types::backup::BackupFailure;
 use skep_types::control::ControlError;
 use skep_types::digest::Fnv;
 use skep_types::object::Cluster;
 use skep_types::recovery::{RecoveryState, RecoveryStatus, SavedImage, WrittenBackup};
+use skep_types::{Secret, Time};
 use skep_units::text::brief;
 use tokio::time::Instant;
 
@@ -45,6 +45,8 @@ struct Wanted {
     images: Vec<SavedImage>,
     /// Digests of both. They change with the settings, too.
     digests: [u64; 2],
+    /// See [`WrittenBackup::target`].
+    target: u64,
 }
 
 impl Wanted {
@@ -67,7 +69,8 @@ impl Wanted {
                 .for_each(|part| digest.write(part));
             digest.finish()
         };
-        Some(Self { digests: [digest(&bytes), digest(names.concat().as_bytes())], bytes, images })
+        let digests = [digest(&bytes), digest(names.concat().as_bytes())];
+        Some(Self { digests, bytes, images, target: recovery::target_digest(store) })
     }
 
     /// Returns whether the backup of the stacks is due, and that of the images.
@@ -148,7 +151,8 @@ fn target(store: &Store) -> Result<SwarmTarget, String> {
     let target = recovery::target(store).ok_or("the swarm has no target")?;
     let access = secret_access(store, &stacks_secret(target.secret), target.to);
     let access = access.map_err(|_| "its secret is missing or invalid: run skep protect --key FILE")?;
-    Ok(SwarmTarget { location: target.to.to_owned(), access, origin: recovery::origin(store), until: None })
+    let (origin, has_stacks) = (recovery::origin(store), recovery::has_stacks(store));
+    Ok(SwarmTarget { location: target.to.to_owned(), access, origin, until: None, has_stacks })
 }
 
 /// Stores the images first, because the stacks need them.
@@ -160,7 +164,7 @@ async fn write(
     now: Time,
 ) -> Result<(), String> {
     let [are_stacks_due, are_images_due] = wanted.due(state, now);
-    let [stacks, images] = wanted.digests.map(|digest| Some(WrittenBackup { at: now, digest }));
+    let [stacks, images] = wanted.digests.map(|digest| Some(WrittenBackup { at: now, digest, target: wanted.target }));
     let mut lack = None;
     if are_images_due {
         if !wanted.images.is_empty() {
@@ -201,6 +205,12 @@ async fn note(shared: &Shared, results: &RecoveryState) {
 }
 
 impl Manager {
+    /// Returns the key of the backups of the stacks, which the user keeps in the file of `skep protect`.
+    #[must_use]
+    pub fn stacks_key(&self) -> Option<Secret> {
+        target(&self.shared.store()).ok().map(|target| target.access.key)
+    }
+
     /// Returns the state of the backup of the stacks.
     ///
     /// # Errors

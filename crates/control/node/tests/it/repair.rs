@@ -81,7 +81,7 @@ async fn restored_backup_has_same_tokens_and_services() {
     create(&a, web(2)).await.unwrap();
     until!("2 replicas", a.host.running() + b.host.running() == 2);
     let key = unlock_key(&a).await;
-    let backup = b.node.backup().await.unwrap();
+    let backup = b.node.backup(Default::default()).await.unwrap();
     let text = String::from_utf8_lossy(&backup);
     assert!(text.starts_with("SKEP-BACKUP 1 {") && !text.contains("web:1") && !text.contains("PRIVATE KEY"));
     // The snapshot interval is configurable.
@@ -92,7 +92,7 @@ async fn restored_backup_has_same_tokens_and_services() {
         status.snapshot > 0 && status.snapshot + 20 > status.last_log
     });
     let before = cluster(&a).await;
-    let backup = b.node.backup().await.unwrap();
+    let backup = b.node.backup(Default::default()).await.unwrap();
     let status = b.node.status().await.unwrap();
     assert!(status.by_leader && status.managers.len() == 2 && status.certificates.len() == 2, "{status:?}");
     assert!(status.managers.iter().all(|m| m.matched.is_some() && m.reachable));

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use skep_state::Store;
 use skep_types::alert::{AlertSubject, Severity};
+use skep_types::mask::without_credentials;
 use skep_types::object::{Node, NodeState, Service, SlotKey, Task, TaskState, UpdateState};
 use skep_types::schedule::RunOutcome;
 use skep_types::spec::ServiceMode;
-use skep_types::{NodeId, Time};
+use skep_types::{NodeId, ServiceId, Time};
 use skep_units::text::brief;
 
 use super::MAX_TEXT;
@@ -47,16 +48,26 @@ pub struct Problem {
     pub severity: Severity,
 }
 
-/// Returns all present problems. `notices` are problems of nodes that are not in the tables.
+/// Problems that do not follow from the tables alone, each with its text.
+#[derive(Debug, Default)]
+pub struct Notices {
+    /// Those of nodes.
+    pub nodes: BTreeMap<NodeId, String>,
+    /// The services with a certificate of the user that expires.
+    pub certificates: BTreeMap<ServiceId, String>,
+}
+
+/// Returns all present problems.
 #[must_use]
-pub fn problems(store: &Store, notices: &BTreeMap<NodeId, String>, now: Time) -> Vec<Problem> {
+pub fn problems(store: &Store, notices: &Notices, now: Time) -> Vec<Problem> {
     let nodes = store.nodes().filter_map(|node| {
-        node_problem(store, node, notices.get(&node.id))
+        node_problem(store, node, notices.nodes.get(&node.id))
             .or_else(|| backup_problem(store, node))
             .or_else(|| hook_problem(store, node))
     });
     let disks = store.nodes().filter_map(|node| disk_problem(node));
-    let certificates = super::certificates::problems(store, now);
+    let mut certificates = notices.certificates.clone();
+    certificates.extend(super::certificates::problems(store, now));
     let failing = failing_services(store);
     let services = store.visible_services().filter_map(|service| {
         let (severity, (since, text)) =
@@ -65,7 +76,8 @@ pub fn problems(store: &Store, notices: &BTreeMap<NodeId, String>, now: Time) ->
         Some(Problem { subject: AlertSubject::Service(service.id), since, text, severity })
     });
     // The texts contain output of commands, and reports of nodes.
-    nodes.chain(disks).chain(services).map(|problem| Problem { text: brief(&problem.text, MAX_TEXT), ..problem }).collect()
+    let shown = |problem: Problem| Problem { text: brief(&without_credentials(&problem.text), MAX_TEXT), ..problem };
+    nodes.chain(disks).chain(services).map(shown).collect()
 }
 
 /// Returns the services whose host names answer mostly with errors, each with the text for users.

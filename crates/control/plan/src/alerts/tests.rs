@@ -1,7 +1,5 @@
 //! Tests of the decisions about alerts, and of the problems that they report.
 
-use std::collections::BTreeMap;
-
 use skep_state::{Op, Store, Transaction};
 use skep_types::alert::{AlertFormat, AlertSubject, Severity, Webhook};
 use skep_types::object::{JobStatus, Node, NodeState, Service, Task, TaskState, UpdateState, UpdateStatus};
@@ -125,7 +123,7 @@ impl Tables {
     }
 
     fn problems(&self, second: i64) -> Vec<(Option<Time>, String)> {
-        problems(&self.0, &BTreeMap::new(), at(second)).into_iter().map(|problem| (problem.since, problem.text)).collect()
+        problems(&self.0, &Notices::default(), at(second)).into_iter().map(|problem| (problem.since, problem.text)).collect()
     }
 }
 
@@ -205,7 +203,7 @@ fn lost_overloaded_and_full_nodes_are_problems() {
     (node.state, node.description.has_full_disk) = (NodeState::Ready, false);
     tables.write(10, Op::PutNode(Box::new(node)));
     let notices = [(NodeId(1), "cannot be reached by the other managers".to_owned())].into();
-    let found = problems(&tables.0, &notices, at(10));
+    let found = problems(&tables.0, &Notices { nodes: notices, ..Notices::default() }, at(10));
     assert_eq!(found[0].text, "node w1 cannot be reached by the other managers");
 }
 
@@ -298,4 +296,17 @@ fn failed_job_without_a_schedule_is_a_problem_until_it_runs_again() {
     assert_eq!(tables.problems(100_000), [(Some(at(5)), text.into())]);
     start(&mut tables, 1);
     assert_eq!(tables.problems(100_000), []);
+}
+
+#[test]
+fn own_certificate_is_a_problem_before_it_expires() {
+    const DAY: i64 = 24 * 3600;
+    let expiry = |days: i64, day: i64| crate::certificates::own_expiry("a.test", "own", (at(0), at(days * DAY)), at(day * DAY));
+    assert_eq!([expiry(90, 74), expiry(3650, 3619)], [None, None]);
+    assert!(expiry(3650, 3621).is_some_and(|text| text.contains("own expires at 1979-12-30")));
+    assert!(expiry(90, 90).is_some_and(|text| text.contains("own has expired")));
+    let text = expiry(90, 76).expect("the last sixth");
+    let notices = Notices { certificates: [(SERVICE, text.clone())].into(), ..Notices::default() };
+    let found = problems(&Tables::new(ServiceMode::Global).0, &notices, at(0)).remove(0);
+    assert_eq!((found.severity, found.text), (Severity::Certificate, format!("service web: {text}")));
 }

@@ -1,13 +1,15 @@
-//! The latest backup beside the record of a volume. It outlives the service that has made it.
+//! The backups that the swarm has written to its targets. The latest one is beside the record of its volume, and outlives its service.
 
 use skep_options::backup::Backup;
 use skep_state::{Store, VolumeChanges};
-use skep_types::Time;
-use skep_types::backup::{BackupItem, BackupSchedule};
+use skep_types::backup::{BackupItem, BackupSchedule, LastBackup, NODE};
 use skep_types::object::Service;
+use skep_types::recovery::STACKS;
 use skep_types::volume_record::{RecordedBackup, VolumeRecord};
+use skep_types::{NodeId, Time};
 
 use super::sources;
+use crate::recovery;
 
 /// Returns the record that applies to a service.
 fn record<'a>(store: &'a Store, service: &Service, volume: &str) -> Option<&'a VolumeRecord> {
@@ -27,6 +29,31 @@ pub fn note_in_records<'a>(store: &'a Store, service: &Service) -> VolumeChanges
         }
     }
     changes
+}
+
+/// Returns the names of the backups that a node must find in the target before it adds those with `names`. Without them, it may be writing
+/// to the mount point of a file server, on its own disk.
+#[must_use]
+pub fn expected(store: &Store, service: &Service, settings: &Backup, names: &[String], node: NodeId) -> Vec<String> {
+    let is_of_swarm =
+        recovery::target(store).is_some_and(|target| target.to == settings.to && target.secret == settings.secret);
+    let is_there = |last: LastBackup| {
+        if is_of_swarm {
+            last.at.unix_seconds() > recovery::named_at(store)
+        } else if settings.to.starts_with(NODE) {
+            // That node has a directory for each service.
+            last.at >= service.meta.created_at
+        } else {
+            // Each node may have its own directory at this path.
+            last.node == node || !settings.to.starts_with('/')
+        }
+    };
+    let last = |name: &String| service.backup.as_ref()?.items.get(name)?.last;
+    let mut expected: Vec<String> = names.iter().filter(|name| last(name).is_some_and(is_there)).cloned().collect();
+    if is_of_swarm && recovery::has_stacks(store) {
+        expected.push(STACKS.to_owned());
+    }
+    expected
 }
 
 /// Adds the backups that earlier services have made in the same target to a new schedule.

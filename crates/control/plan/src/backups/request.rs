@@ -6,7 +6,7 @@ use skep_types::Time;
 use skep_types::backup::{BackupItem, BackupMark, BackupSchedule, LastBackup};
 use skep_types::object::{NodeState, Service};
 
-use super::{Source, is_being_replaced, sources};
+use super::{Source, is_being_replaced, may_be_outdated, sources};
 
 /// The state of a request for a backup.
 #[derive(Debug, Clone, PartialEq)]
@@ -55,11 +55,7 @@ pub fn request(store: &Store, service: &Service, name: &str, mark: Option<Backup
     for name in source.group {
         let item = state.items.entry(name).or_default();
         (item.due, item.failures, item.retry_at) = (item.due.or(Some(now)), 0, None);
-    }
-    // The repeat of a first backup would displace this one, perhaps after the mistake against which it is made.
-    let scheduled = store.options(service.id).backup().and_then(|settings| settings.next(&state.zone, now));
-    if state.next.zip(scheduled).is_some_and(|(next, scheduled)| now < next.at && next.at < scheduled.at) {
-        state.next = scheduled;
+        item.is_manual = true;
     }
     Ok(Requested::Due(Box::new(Service { backup: Some(state), ..service.clone() }), present))
 }
@@ -82,6 +78,9 @@ fn available(store: &Store, service: &Service, name: &str) -> Result<Source, Str
     }
     if source.group.iter().any(|name| is_being_replaced(store, name)) {
         return Err("its files are being moved or restored: try again afterwards".to_owned());
+    }
+    if may_be_outdated(store, &source) {
+        return Err("another node may have newer files: choose them first, as skep why shows".to_owned());
     }
     Ok(source)
 }

@@ -1,6 +1,7 @@
 //! Tests of scheduled backups, with tables of three nodes.
 
 mod idle;
+mod targets;
 
 use skep_options::SCALE_MAX;
 use skep_options::ServiceOptions;
@@ -186,7 +187,7 @@ fn first_backup_of_a_task_that_has_just_started_is_repeated_once() {
     let mut protected = spec("db", &[]);
     protected.labels.insert(protect::ADDED.to_owned(), TO.to_owned());
     // The task runs from second 0.
-    for (first, manual, expected) in [(2, None, &[2, 300][..]), (301, None, &[301]), (2, Some(60), &[2, 60])] {
+    for (first, manual, expected) in [(2, None, &[2, 300][..]), (301, None, &[301]), (2, Some(60), &[2, 60, 300])] {
         let mut tables = Tables::new();
         tables.service(1, protected.clone(), first);
         let mut times = Vec::new();

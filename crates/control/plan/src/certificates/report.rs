@@ -1,10 +1,16 @@
 //! Describes for users why a host name has no new certificate yet.
 
+use std::time::Duration;
+
+use skep_options::hosts::CERTIFICATE;
 use skep_types::Time;
 use skep_types::site::{Issuer, Site};
 
 use super::limits::{self, Limit, MAX_FAILURES, MAX_ORDERS, Wait};
-use super::urgency;
+use super::{last_sixth_of, urgency};
+
+/// Max time before its expiry for which a certificate of the user is a problem. Some are valid for ten years.
+const MAX_NOTICE: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// Returns a time such as `2026-12-21 10:30 UTC`.
 pub(crate) fn minute(time: Time) -> String {
@@ -44,6 +50,16 @@ pub fn explain(issuer: &Issuer, site: &Site, now: Time) -> (String, Option<Time>
     let next = wait.map_or(site.next, |(until, _)| until.max(site.next));
     // The space keeps the separator out of a link at the end of a part.
     (parts.join(" | "), Some(next).filter(|next| !parts.is_empty() && *next > now))
+}
+
+/// Returns the problem of a certificate of the user that has expired, or soon will. `secret` has the certificate.
+#[must_use]
+pub fn own_expiry(host: &str, secret: &str, (from, until): (Time, Time), now: Time) -> Option<String> {
+    if now < last_sixth_of(from, until) || until.since(now) > MAX_NOTICE {
+        return None;
+    }
+    let state = if until <= now { "has expired".to_owned() } else { format!("expires at {}", minute(until)) };
+    Some(format!("{host}: its certificate {secret} {state}: create another secret and change the label {CERTIFICATE}"))
 }
 
 /// Returns at most `max` characters in one line. A word is kept or left out as a whole, because a part of a link is useless.

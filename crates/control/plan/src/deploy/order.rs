@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use skep_options::{SCHEDULE, SCHEDULE_AFTER};
 use skep_state::Store;
 use skep_types::Time;
 use skep_types::deploy::{Deploy, DeployOrder, DeployStep, OrderedService, StepChange};
@@ -18,7 +17,7 @@ const RESULT_TIME: Duration = Duration::from_secs(60);
 
 /// True for a job without a schedule, such as a migration.
 pub(crate) fn runs_at_each_update(spec: &ServiceSpec) -> bool {
-    spec.mode.is_job() && ![SCHEDULE, SCHEDULE_AFTER].iter().any(|label| spec.labels.contains_key(*label))
+    spec.mode.is_job() && !skep_options::has_schedule(&spec.labels)
 }
 
 fn step(spec: &ServiceSpec, change: StepChange) -> DeployStep {

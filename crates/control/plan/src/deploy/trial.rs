@@ -32,10 +32,10 @@ pub fn trial(store: &Store, task: &Task) -> Option<Duration> {
     }
 }
 
-/// Returns the earlier behaviour of a server that a deploy is updating.
+/// Returns the earlier behaviour of a server that a deploy is updating. An upgrade continues while other services are taken back.
 pub(crate) fn probe_of<'a>(store: &'a Store, service: &Service) -> Option<&'a Probe> {
     service.update_status.as_ref().filter(|status| status.state == UpdateState::Updating)?;
-    let deploy = store.deploy(service.spec.labels.get(STACK_LABEL)?).filter(|one| one.record.state == DeployState::Running)?;
+    let deploy = store.deploy(service.spec.labels.get(STACK_LABEL)?).filter(|one| !one.record.state.is_final())?;
     deploy.steps.iter().find(|step| step.service == service.spec.name && step.revision == service.revision)?.probe.as_ref()
 }
 

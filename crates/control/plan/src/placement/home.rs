@@ -86,7 +86,7 @@ impl Destination {
             Location::Split(places) => task.home.as_ref().map_or(places[0].1, |home| home.node),
             Location::Unclear(name, nodes) => {
                 let Some(&last) = nodes.last() else { return Self::Any };
-                if wait().is_none() {
+                if wait().is_none() || is_unconfirmed(store, &name) {
                     return forever(last, Cause::Unclear(name, nodes));
                 }
                 let Some(record) = store.volume(&name) else { return Self::Any };
@@ -134,6 +134,10 @@ impl Destination {
         };
         if until.is_some_and(|until| until <= now) { without_files() } else { Self::Wait { node: id, until, cause } }
     }
+}
+
+fn is_unconfirmed(store: &Store, volume: &str) -> bool {
+    store.volume(volume).is_some_and(|record| record.is_unconfirmed)
 }
 
 /// Whether the node may have the missing files after all, because only their record was lost. A user must decide.
@@ -216,6 +220,7 @@ pub(super) fn place(draft: &mut Draft<'_>, group: &Group, tasks: Vec<Arc<Task>>,
                 // Other tasks need only another label.
                 let is_required = |service: &Arc<Service>| volume::wait(&draft.tables, service, &names).is_none();
                 let must_stay = draft.tables.service(task.service).is_some_and(is_required)
+                    || matches!(cause, Cause::Unclear(..))
                     || moving::binds(&draft.tables, &task)
                     || has_unrecorded_files(&draft.tables, node, &cause)
                     || (until.is_none() && serves(&draft.tables, &task, node));
@@ -270,6 +275,9 @@ fn reason(store: &Store, group: &Group, recorded: &BTreeSet<String>, id: NodeId,
         Cause::Split([(first, here), (second, there)]) => {
             let (here, there) = (store.node_name(*here), store.node_name(*there));
             format!("a node with all of its volumes: {first} is on {here}, and {second} is on {there}")
+        }
+        Cause::Unclear(volume, _) if is_unconfirmed(store, volume) => {
+            format!("a choice of the files of its volume {volume}, which may have moved since the backup of the swarm")
         }
         Cause::Unclear(volume, nodes) => {
             let nodes: Vec<String> = nodes.iter().map(|id| store.node_name(*id)).collect();

@@ -41,11 +41,14 @@ pub(super) fn remedies(store: &Store, group: &Group, names: &BTreeSet<String>, i
     let holder = store.node(id).filter(|node| node.state == NodeState::Ready);
     match (cause, holder) {
         (Cause::Moving, _) => Vec::new(),
-        (Cause::Unclear(_, nodes), _) => {
+        (Cause::Unclear(name, nodes), _) => {
+            let newer = nodes.first().filter(|first| store.volume(name).is_some_and(|record| record.holder != **first));
+            let mut all = newer.and_then(|id| store.node(*id)).map(|node| waiting.admit(node)).unwrap_or_default();
             let nodes =
                 nodes.iter().filter_map(|id| store.node(*id)).filter(|node| waiting.can_run(node) && waiting.ties.fit(node));
             let found: Vec<Remedy> = nodes.take(MAX_CHOICES).map(|node| waiting.use_files(node)).collect();
-            if found.is_empty() { waiting.without_holder(id) } else { found }
+            all.extend(if found.is_empty() { waiting.without_holder(id) } else { found });
+            all
         }
         (Cause::Split(places), _) => waiting.join(places),
         (Cause::Missing(_), _) | (_, None) => waiting.without_holder(id),
@@ -105,6 +108,12 @@ impl Waiting<'_> {
             Some(Remedy::RemoveConstraint { service: user.service.spec.name.clone(), constraint: user.excludes(node)?.clone() })
         };
         users.iter().find_map(of).into_iter().collect()
+    }
+
+    /// Returns what must change before the files of a node can be chosen.
+    fn admit(&self, node: &Node) -> Vec<Remedy> {
+        let activate = (node.spec.availability != Availability::Active).then_some(Remedy::Activate(node.id));
+        self.constraints(node).into_iter().chain(activate).collect()
     }
 
     /// Returns the remedies while the holder has the files, but cannot run the task.

@@ -4,6 +4,7 @@ use skep_options::{GROUP, SCALE_MAX, SCALE_MIN, SCALE_MODE, protect};
 use skep_types::health::HealthConfig;
 use skep_types::object::Service;
 use skep_types::spec::{SelinuxContext, ServiceMode, ServiceSpec, UpdateConfig};
+use skep_types::stack::START_FIRST_LABEL;
 
 /// Clears a part of a spec that changes without a change of the files.
 pub(crate) type SpecPart = fn(&mut ServiceSpec);
@@ -33,6 +34,16 @@ pub(super) fn is_equivalent(one: &ServiceSpec, other: &ServiceSpec) -> bool {
     one == other || normal(one) == normal(other)
 }
 
+/// True if a change concerns only the way in which later updates replace tasks.
+pub(super) fn only_reorders(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    let rest = |spec: &ServiceSpec| {
+        let mut spec = ServiceSpec { update: None, rollback: None, ..spec.clone() };
+        spec.labels.remove(START_FIRST_LABEL);
+        spec
+    };
+    old.task.force_update == new.task.force_update && is_equivalent(&rest(old), &rest(new))
+}
+
 /// True if the name of an image stays, and stands for a newer build. A rollback also returns to an older one.
 pub(super) fn has_other_build(old: &ServiceSpec, new: &ServiceSpec, is_rollback: bool) -> bool {
     let Some((running, requested)) = old.task.image_pin.as_ref().zip(new.task.image_pin.as_ref()) else { return false };
@@ -50,6 +61,7 @@ fn normal(spec: &ServiceSpec) -> ServiceSpec {
     let mut spec = spec.clone();
     // The managers derive these, or keep them.
     spec.traefik.clear();
+    spec.task.restart = Some(skep_options::restart_policy(&spec.labels, &spec.task));
     let task = &mut spec.task;
     task.userns.clear();
     task.can_be_busy = false;
@@ -57,7 +69,6 @@ fn normal(spec: &ServiceSpec) -> ServiceSpec {
     task.registry_auth = None;
     task.force_update = 0;
 
-    task.restart.get_or_insert_default();
     task.networks.sort_by_key(|network| network.target);
     let container = &mut task.container;
     container.health.take_if(|health| *health == HealthConfig::default());

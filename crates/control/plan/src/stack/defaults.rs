@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use skep_options::volume::has_one_copy;
-use skep_options::{GROUP, VOLUME_WAIT, hosts};
+use skep_options::{GROUP, VOLUME_WAIT, hosts, shares_volumes};
 use skep_state::Store;
 use skep_types::NetworkId;
 use skep_types::history::COMPOSE_LABEL;
-use skep_types::spec::{
-    FailureAction, MountKind, PublishMode, RestartCondition, RestartPolicy, ServiceSpec, UpdateConfig, UpdateOrder,
-};
+use skep_types::spec::{FailureAction, PublishMode, RestartCondition, RestartPolicy, ServiceSpec, UpdateConfig, UpdateOrder};
+use skep_types::stack::START_FIRST_LABEL;
 use skep_types::stack_plan::{GivenSetting, Interruption, StackService};
 use skep_types::volume::on_node;
 
@@ -45,6 +44,10 @@ fn prefer_rollback(StackService { spec, given, .. }: &mut StackService) {
     }
     let may_end = may_end(spec);
     let may_overlap = !may_end && obstacle(spec).is_none();
+    let starts_first = spec.update.as_ref().is_some_and(|update| update.order == UpdateOrder::StartFirst);
+    if starts_first && given.contains(&GivenSetting::Order) && !is_server(spec) {
+        spec.labels.insert(START_FIRST_LABEL.to_owned(), "true".to_owned());
+    }
     let update = spec.update.get_or_insert_default();
     if !given.contains(&GivenSetting::FailureAction) {
         update.failure_action = FailureAction::Rollback;
@@ -61,7 +64,7 @@ fn prefer_rollback(StackService { spec, given, .. }: &mut StackService) {
 }
 
 /// True if a service has a host name or a published port.
-fn is_server(spec: &ServiceSpec) -> bool {
+pub(crate) fn is_server(spec: &ServiceSpec) -> bool {
     spec.labels.contains_key(hosts::HOST)
         || spec.labels.get("traefik.enable").is_some_and(|value| value == "true")
         || !spec.endpoint.ports.is_empty()
@@ -78,7 +81,7 @@ fn obstacle(spec: &ServiceSpec) -> Option<Interruption> {
     let resources = &spec.task.resources;
     let reserves = resources.reserve_nano_cpus > 0 || resources.reserve_memory > 0 || !resources.reserve_generic.is_empty();
     let obstacles = [
-        (writes_files(spec), Interruption::WritesFiles),
+        (spec.task.container.writes_files() && !serves_shared_files(spec), Interruption::WritesFiles),
         (spec.endpoint.ports.iter().any(|port| port.mode == PublishMode::Host), Interruption::HostPort),
         (uses_host_network(spec), Interruption::HostNetwork),
         (host.is_some_and(|host| !host.devices.is_empty() || !host.runtime.requests.is_empty()), Interruption::Device),
@@ -100,14 +103,18 @@ pub(super) fn interruption(spec: &ServiceSpec) -> Option<Interruption> {
     stops_first.then(|| obstacle(spec).unwrap_or(Interruption::Order))
 }
 
-fn writes_files(spec: &ServiceSpec) -> bool {
-    spec.task.container.mounts.iter().any(|mount| matches!(mount.kind, MountKind::Volume | MountKind::Bind) && !mount.read_only)
+/// True if several replicas of a server write to the same files, so that one more does no harm.
+fn serves_shared_files(spec: &ServiceSpec) -> bool {
+    is_server(spec)
+        && spec.mode.replicas() > 1
+        && shares_volumes(&spec.labels)
+        && spec.task.container.written_mounts().all(|mount| !mount.source.contains("{{"))
 }
 
 /// Gives the health check of a service with files a start period. Compose never stops an unhealthy container, and a database that is
 /// stopped during its first start stays incomplete.
 fn permit_slow_start(StackService { spec, given, .. }: &mut StackService) {
-    if !writes_files(spec) || given.contains(&GivenSetting::StartPeriod) {
+    if !spec.task.container.writes_files() || given.contains(&GivenSetting::StartPeriod) {
         return;
     }
     let check = spec.task.container.health.as_mut();

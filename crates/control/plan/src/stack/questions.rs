@@ -4,9 +4,13 @@ use std::path::Path;
 
 use skep_options::{backup, hosts, protect, standby};
 use skep_state::Store;
-use skep_types::spec::{Mount, MountKind, ServiceSpec};
+use skep_types::spec::{Mount, MountKind, PortConfig, Protocol, ServiceSpec};
 use skep_types::stack::IMAGE_VOLUME_LABEL;
-use skep_types::stack_plan::{PlannedDirectory, Protection, Question};
+use skep_types::stack_plan::{PlannedDirectory, Protection, Question, StackPlan};
+
+/// The usual ports of SQL Server, Oracle, etcd, MySQL, PostgreSQL, CouchDB, Redis, Neo4j, Cassandra, Elasticsearch, memcached,
+/// CockroachDB and MongoDB. Scanners try them on all public addresses, and several of these programs have no password by default.
+const DATABASE_PORTS: [u16; 13] = [1433, 1521, 2379, 3306, 5432, 5984, 6379, 7687, 9042, 9200, 11211, 26257, 27017];
 
 /// Returns the label that gives a service a protection.
 #[must_use]
@@ -36,6 +40,26 @@ pub(super) fn of(old: &ServiceSpec, new: &ServiceSpec) -> Vec<Question> {
         all.push(Question::OtherMode);
     }
     all
+}
+
+/// Asks before services publish ports that give everyone access to their data. A port that is open already has been accepted.
+pub(super) fn add_open_ports(plan: &mut StackPlan) {
+    for service in &plan.services {
+        let mut known = service.old.as_ref().map(|old| open_ports(&old.spec)).unwrap_or_default();
+        for question in open_ports(&service.spec) {
+            if !known.contains(&question) {
+                known.push(question.clone());
+                plan.questions.push((service.spec.name.clone(), question));
+            }
+        }
+    }
+}
+
+fn open_ports(spec: &ServiceSpec) -> Vec<Question> {
+    let is_open = |port: &&PortConfig| port.protocol == Protocol::Tcp && port.host_ip.is_none();
+    let database = |port: &PortConfig| [port.target, port.published].into_iter().find(|one| DATABASE_PORTS.contains(one));
+    let databases = spec.endpoint.ports.iter().filter(is_open).filter_map(database).map(Question::OpenDatabase);
+    databases.chain(hosts::bypassed(spec).into_iter().map(|(host, port)| Question::Bypass { host, port })).collect()
 }
 
 /// True if a question is about a bind mount that gives way to a volume with the same files.

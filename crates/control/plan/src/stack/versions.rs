@@ -191,7 +191,10 @@ fn version(number: u64, changes: Vec<StackChange>) -> StackVersion {
         let (position, first) = *first_times.entry(spec.name.clone()).or_insert((version.changes.len(), time));
         let change = VersionChange { service, kind, spec, is_reverted: false, is_inherited: false };
         match version.changes.get_mut(position) {
-            Some(tried) if has_failed && first != time => tried.is_reverted = true,
+            Some(tried) if has_failed && first != time => {
+                // A service gets the new spec again if the previous one no longer runs.
+                tried.is_reverted = tried.kind != change.kind || tried.spec != change.spec;
+            }
             Some(earlier) => *earlier = change,
             None => version.changes.push(change),
         }

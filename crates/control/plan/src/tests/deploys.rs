@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use skep_types::deploy::{Deploy, DeployOrder, DeployState, OrderedService, StepDependency, StepState};
-use skep_types::history::STACK_LABEL;
+use skep_types::history::{COMPOSE_LABEL, STACK_LABEL};
+use skep_types::image::ImagePin;
 use skep_types::object::UpdateStatus;
-use skep_types::spec::{FailureAction, RestartCondition, RestartPolicy, UpdateConfig};
+use skep_types::spec::{FailureAction, Mount, RestartCondition, RestartPolicy, UpdateConfig, UpdateOrder};
 
 use super::*;
 use crate::deploy::{self, ServiceWrite, ServiceWriter};
@@ -43,6 +44,7 @@ impl ServiceWriter for Testbed {
 }
 
 /// Reads a service from `NAME IMAGE OPTION…`. The image `crash` fails, `exit` succeeds, and `slow` needs 100 s to become healthy.
+/// A task with the option `format1` fails after one with `format2` has run.
 fn ordered(text: &str) -> OrderedService {
     let words: Vec<&str> = text.split(' ').collect();
     let mut spec = ServiceSpec { name: words[0].to_owned(), mode: ServiceMode::Replicated { replicas: 1 }, ..empty_spec() };
@@ -59,6 +61,11 @@ fn ordered(text: &str) -> OrderedService {
             "patient" => update.monitor = Duration::from_secs(90),
             "deadline" => drop(spec.labels.insert(skep_options::DEADLINE.to_owned(), "20s".to_owned())),
             "protected" => skep_options::protect::add(&mut spec.labels, skep_options::VOLUME_WAIT, "forever"),
+            "files" => spec.task.container.mounts.push(Mount { source: words[0].to_owned(), ..Mount::default() }),
+            "format1" | "format2" => spec.task.container.args.push((*option).to_owned()),
+            "built" => spec.task.image_pin = Some(ImagePin::new(words[1].to_owned(), NodeId(1), Time(0))),
+            "overlaps" => update.order = UpdateOrder::StartFirst,
+            "compose" => drop(spec.task.container.labels.insert(COMPOSE_LABEL.to_owned(), "true".to_owned())),
             "nowhere" => spec.task.placement.constraints.push("node.labels.none==1".to_owned()),
             other => after.push(StepDependency { service: other.to_owned(), is_start_enough: false }),
         }
@@ -90,8 +97,14 @@ impl Testbed {
         let is_on_node = |task: &&Arc<Task>| (TaskState::Assigned..=TaskState::Running).contains(&task.status.state);
         for task in self.store.tasks().filter(is_on_node).cloned().collect::<Vec<_>>() {
             let image = self.store.revision(task.service, task.revision).map_or("", |spec| &spec.container.image);
+            let has = |task: &Task, arg: &str| {
+                self.store.revision(task.service, task.revision).is_some_and(|spec| spec.container.args == [arg])
+            };
+            let has_converted = |other: &Arc<Task>| has(other, "format2") && other.running_since.is_some();
+            let is_refused = has(&task, "format1") && self.store.tasks().any(has_converted);
             let state = match (image, task.status.state) {
                 _ if !task.is_desired() => TaskState::Shutdown,
+                (_, TaskState::Running) if is_refused => TaskState::Failed,
                 ("crash", TaskState::Running) => TaskState::Failed,
                 ("exit", TaskState::Running) => TaskState::Complete,
                 ("slow", _) if now.0 < task.meta.created_at.0 + 100 * SECOND => task.desired.min(TaskState::Starting),
@@ -213,6 +226,76 @@ fn failure_restores_changed_and_removed_services_and_removes_new_ones() {
         assert!(bed.finish_deploy(&mut deploy).1.ends_with("exit (1)"), "{deploy:#?}");
         assert_eq!(bed.images(), "agent:one old:one web:one worker:one", "{restart}");
     }
+}
+
+#[test]
+fn new_image_that_runs_on_its_files_stays_when_another_service_fails() {
+    for (db, web, images) in [
+        ("db two files", "web crash db", "db:two web:one"),
+        // It may still be converting its files.
+        ("db slow files", "web crash", "db:slow web:one"),
+        ("db two", "web crash db", "db:one web:one"),
+        ("db crash files", "web crash", "db:one web:one"),
+        // Its settings may have to match those of the others.
+        ("db one files format2", "web crash db", "db:one web:one"),
+        // It has the build that has failed.
+        ("db two files built", "web two built nowhere db", "db:one web:one"),
+    ] {
+        let mut bed = Testbed::new(2);
+        bed.deploy(&["db one files", "web one"]);
+        let mut deploy = bed.begin_deploy(&[db, web], &[]);
+        bed.finish_deploy(&mut deploy);
+        assert_eq!((deploy.record.state, bed.images().as_str()), (DeployState::Failed, images), "{db}");
+        assert_eq!(deploy.steps[0].state == StepState::Kept, !images.starts_with("db:one"), "{db}");
+    }
+}
+
+#[test]
+fn new_version_returns_if_the_previous_one_cannot_read_its_files() {
+    let mut bed = Testbed::new(2);
+    bed.deploy(&["db one files built format1", "web one built"]);
+    let mut deploy = bed.begin_deploy(&["db one files built format2", "web one built nowhere db"], &[]);
+    assert!(bed.finish_deploy(&mut deploy).1.starts_with("db has its new version again"), "{deploy:#?}");
+    (0..20).for_each(|_| bed.deploy_for_a_second(&mut deploy));
+    assert_eq!((deploy.steps[0].state, bed.images().as_str()), (StepState::Kept, "db:one web:one"));
+    assert_eq!(bed.store.service_by_name("db").unwrap().spec.task.container.args, ["format2"]);
+}
+
+#[test]
+fn errors_of_an_interrupted_service_count_at_once_unless_a_database_restarts() {
+    let mut bed = Testbed::new(2);
+    bed.deploy(&["web one files", "db one files"]);
+    for (web, db, milliseconds) in [
+        ("web two files", "db one files", 500),
+        ("web two files", "db two files", 30_000),
+        ("web two files patient", "db one files", 90_000),
+        ("web two files overlaps", "db one files", 5000),
+    ] {
+        let order = DeployOrder { services: [web, db].map(ordered).into(), ..DeployOrder::default() };
+        let steps = deploy::steps(&bed.store, "shop", &order).unwrap();
+        let survey = deploy::answers::survey(&bed.store, "shop", &steps).unwrap();
+        assert_eq!(survey.tasks[0].patience.errors.as_millis(), milliseconds, "{web}, {db}");
+    }
+}
+
+#[test]
+fn single_worker_without_a_listening_port_stops_first() {
+    let mut bed = Testbed::new(2);
+    bed.deploy(&["beat one overlaps compose"]);
+    let order = DeployOrder { services: vec![ordered("beat two overlaps compose")], ..DeployOrder::default() };
+    let mut deploy =
+        Deploy { stack: "shop".to_owned(), steps: deploy::steps(&bed.store, "shop", &order).unwrap(), ..Deploy::default() };
+    assert_eq!(deploy::overlap::candidates(&bed.store, &deploy.steps).len(), 1);
+    deploy.steps[0].stops_first = true;
+    let mut transaction = Transaction::new(bed.now, vec![], vec![]);
+    transaction.deploys.push(("shop".to_owned(), Some(Arc::new(deploy.clone()))));
+    bed.index += 1;
+    bed.apply(&transaction);
+    for _ in 0..10 {
+        bed.deploy_for_a_second(&mut deploy);
+        assert!(bed.store.tasks().filter(|task| task.status.state == TaskState::Running).count() <= 1);
+    }
+    assert_eq!(bed.images(), "beat:two");
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod frozen;
 mod groups;
+mod restored;
 mod returned;
 mod room;
 mod split;
@@ -452,7 +453,7 @@ fn failed_order_for_a_certificate_is_a_problem() {
     swarm.create(S, spec("web", &[], &[("skep.host", "a.example.com"), ("skep.host.port", "80")]));
     let site = Site { name: "a.example.com".into(), failures: 1, error: "too many requests".into(), ..Site::default() };
     swarm.0.write(vec![Op::PutSite(Box::new(site))]);
-    let problems = crate::alerts::problems(&swarm.0.store, &BTreeMap::new(), swarm.0.now);
+    let problems = crate::alerts::problems(&swarm.0.store, &Default::default(), swarm.0.now);
     assert_eq!(problems[0].text, "service web: the certificate for a.example.com is not issued: too many requests");
 }
 

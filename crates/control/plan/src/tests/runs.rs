@@ -348,9 +348,20 @@ fn last_job_of_a_diamond_waits_for_both_sides() {
 
 /// With the default restart policy, a task that always fails is restarted without end.
 #[test]
+fn failed_run_is_not_repeated_by_default() {
+    let mut w = Testbed::at_noon();
+    w.job_of(&[("", "0 * * * *")]);
+    w.live_until(at("2026-11-01T13:30:00Z"), 1, |_| TaskState::Failed);
+    assert_eq!((w.runs(S.0), w.store.tasks().count()), (vec![run("01 13:00", Failed)], 1));
+    w.live(HOUR, 1);
+    assert_eq!(w.runs(S.0)[1], run("01 14:00", Succeeded));
+}
+
+#[test]
 fn failing_run_does_not_block_the_next_one() {
     let mut w = Testbed::at_noon();
     w.job_of(&[("", "0 * * * *")]);
+    w.change(S.0, |spec| spec.task.restart = Some(RestartPolicy::default()));
     w.live_until(at("2026-11-01T13:30:00Z"), 1, |_| TaskState::Failed);
     assert_eq!(w.runs(S.0), [run("01 13:00", Running)]);
     w.live_until(at("2026-11-01T14:00:30Z"), 1, |_| TaskState::Failed);
@@ -473,7 +484,7 @@ fn update_replaces_a_task_that_waits_for_its_restart() {
 fn run_that_hangs_is_a_problem() {
     let mut w = Testbed::at_noon();
     w.job_of(&[("", "0 * * * *")]);
-    let problems = |w: &Testbed| alerts::problems(&w.store, &BTreeMap::new(), w.now);
+    let problems = |w: &Testbed| alerts::problems(&w.store, &Default::default(), w.now);
     w.live(2 * HOUR, DAY);
     assert_eq!(problems(&w), [], "one skipped run");
     w.live(HOUR, DAY);
@@ -494,7 +505,7 @@ fn run_that_exceeds_its_time_limit_is_stopped_and_has_failed() {
         assert!(!w.running().is_empty());
         w.live(2, DAY);
         assert!(w.running().is_empty());
-        assert!(crate::alerts::problems(&w.store, &[].into(), w.now)[0].text.ends_with("exceeded its time limit"));
+        assert!(crate::alerts::problems(&w.store, &Default::default(), w.now)[0].text.ends_with("exceeded its time limit"));
         w.live(HOUR, 60);
         assert_eq!(w.runs(S.0), [run("01 13:00", Failed), run("01 14:00", Succeeded)]);
     }

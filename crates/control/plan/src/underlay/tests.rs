@@ -179,3 +179,25 @@ fn wrong_addresses_in_a_cloud_are_named_with_their_command() {
     swarm.edit(2, |node| node.description.network.is_translated = true);
     assert!(swarm.problem(2).contains("swarm renew --advertise-addr 203.0.113.9"), "{}", swarm.problem(2));
 }
+
+#[test]
+fn hook_gets_private_addresses_only_for_local_names_or_on_request() {
+    use skep_types::object::Service;
+    use skep_types::spec::ServiceSpec;
+
+    let mut swarm = Swarm::private(3);
+    let sent = |swarm: &Swarm| hook_addresses(&swarm.0, &swarm.cluster()).map(|all| format!("{all:?}"));
+    let serve = |swarm: &mut Swarm, id, host: &str| {
+        let labels = [("skep.host", host), ("skep.host.port", "80")].map(|(key, value)| (key.into(), value.into())).into();
+        let spec = ServiceSpec { name: format!("s{id}"), labels, ..ServiceSpec::default() };
+        swarm.write(Op::PutService(Box::new(Service::new(skep_types::ServiceId(id), spec, Time(1)))));
+    };
+    assert!(sent(&swarm).is_err_and(|text| text.ends_with("--label-add skep.address=ADDRESS n1")));
+    serve(&mut swarm, 1, "shop.test");
+    assert_eq!(sent(&swarm).as_deref(), Ok("{10.0.0.1, 10.0.0.2, 10.0.0.3}"));
+    serve(&mut swarm, 2, "shop.example.com");
+    assert!(sent(&swarm).is_err());
+    swarm.edit(2, |node| node.description.network.addresses.push(Ipv4Net::new([203, 0, 113, 2].into(), 32)));
+    swarm.edit(3, |node| node.spec.labels = [(skep_options::ADDRESS.to_owned(), "10.9.0.3".to_owned())].into());
+    assert_eq!(sent(&swarm).as_deref(), Ok("{10.9.0.3, 203.0.113.2}"));
+}

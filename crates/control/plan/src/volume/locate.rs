@@ -1,5 +1,6 @@
 //! Finds the node with the files for a task. Records decide. Without one, the stamps that nodes report and the earlier tasks of the slot do.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use skep_state::Store;
@@ -24,7 +25,7 @@ pub(crate) enum Location {
     At(NodeId),
     /// Two volumes are on different nodes.
     Split([(String, NodeId); 2]),
-    /// Several nodes have files of a volume, and it is not known which are the newest ones.
+    /// It is not known which files of a volume are the newest ones. The likeliest node comes first.
     Unclear(String, Vec<NodeId>),
 }
 
@@ -50,7 +51,7 @@ pub(crate) fn has_intact(store: &Store, name: &str) -> bool {
 }
 
 /// Returns the highest generation of the files that a node has or had.
-pub(super) fn generation(volume: &NodeVolume) -> u64 {
+pub(crate) fn generation(volume: &NodeVolume) -> u64 {
     volume.files.iter().chain(&volume.discarded).map(|files| files.stamp.generation).max().unwrap_or(0)
 }
 
@@ -131,17 +132,20 @@ pub(super) fn search(store: &Store, name: &str, home: Option<NodeId>, constraint
 /// Compares a record with the stamps of other nodes. They are newer if the managers' tables were restored from a backup.
 fn check(store: &Store, record: &VolumeRecord) -> Location {
     let name = &record.claim.name;
-    let is_newer = |volume: &NodeVolume| volume.files.is_some_and(|files| files.stamp.generation > record.claim.generation);
-    let newer = store.nodes_with_volume(name).filter(|(node, volume)| node.id != record.holder && is_newer(volume));
-    let mut nodes: Vec<NodeId> = newer.map(|(node, _)| node.id).collect();
-    if nodes.is_empty() {
+    let reported = store.nodes_with_volume(name).filter_map(|(node, volume)| Some((volume.files?.stamp.generation, node.id)));
+    let mut newer: Vec<(u64, NodeId)> = reported.filter(|(generation, _)| *generation > record.claim.generation).collect();
+    if !record.is_unconfirmed && newer.iter().all(|(_, node)| *node == record.holder) {
         return Location::At(record.holder);
     }
-    nodes.push(record.holder);
+    newer.sort_by_key(|(generation, node)| (Reverse(*generation), *node));
+    let mut nodes: Vec<NodeId> = newer.into_iter().map(|(_, node)| node).collect();
+    if !nodes.contains(&record.holder) {
+        nodes.push(record.holder);
+    }
     Location::Unclear(name.clone(), nodes)
 }
 
-/// True if another node reports newer files than those of a record.
+/// True if a record may be outdated: another node reports newer files, or no user has confirmed it since the tables were restored.
 #[must_use]
 pub fn is_disputed(store: &Store, record: &VolumeRecord) -> bool {
     check(store, record) != Location::At(record.holder)

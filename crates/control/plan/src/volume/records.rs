@@ -31,7 +31,7 @@ pub fn record_at(store: &Store, name: &str, node: NodeId, now: Time) -> VolumeRe
     let files = store.node(node).and_then(|node| node.volume(name)?.files);
     let files = files.map_or(ClaimedFiles::Any, |files| ClaimedFiles::Stamped(files.stamp));
     let apart = old.iter().flat_map(|old| &old.apart).filter(|id| store.service(**id).is_some()).copied().collect();
-    VolumeRecord { claim: VolumeClaim { name: name.to_owned(), generation, files }, holder: node, since: now, apart }
+    VolumeRecord { apart, ..VolumeRecord::new(VolumeClaim { name: name.to_owned(), generation, files }, node, now) }
 }
 
 /// Writes or deletes records. Returns the result of `change`.
@@ -217,7 +217,8 @@ pub(crate) fn follow_reports(draft: &mut Draft<'_>, node: NodeId) {
         forget_left(draft, task);
     }
     let (mut stamped, mut ended) = (Vec::new(), Vec::new());
-    for (name, record) in &node.volumes {
+    // A former holder has discarded its copy, not the volume.
+    for (name, record) in node.volumes.iter().filter(|(_, record)| !record.is_unconfirmed) {
         let Some(volume) = node.volume(name) else { continue };
         let stamp = match (record.claim.admit(&volume), volume.files) {
             (Admission::Granted(_), Some(files)) if files.stamp.generation == record.claim.generation => files.stamp,
@@ -278,8 +279,8 @@ fn has_user(store: &Store, node: &Node, name: &str) -> bool {
         || !other_users(store, name, None).is_empty()
 }
 
-/// True if the swarm has decided to continue with other files than those of an assigned task, or has done so before its tables were
-/// restored.
+/// True if the swarm has decided to continue with other files than those of an assigned task, or may have done so before its tables
+/// were restored.
 #[must_use]
 pub fn is_displaced(store: &Store, task: &Task) -> bool {
     let is_required = || store.service(task.service).is_some_and(|service| is_required(service));
@@ -287,6 +288,7 @@ pub fn is_displaced(store: &Store, task: &Task) -> bool {
         expected(store, &claim.name).is_some_and(|record| {
             Some(record.holder) != task.node
                 || record.claim.generation != claim.generation
+                || record.is_unconfirmed
                 || (is_disputed(store, &record) && is_required())
         })
     })

@@ -128,7 +128,7 @@ fn removed_part_of_an_object_takes_its_unknown_fields_along() {
     let holder = |names: &[&str]| {
         let record = |name: &&str| {
             let claim = VolumeClaim { name: (*name).to_owned(), generation: 1, files: ClaimedFiles::Any };
-            (claim.name.clone(), VolumeRecord { claim, holder: NodeId(1), since: Time(1), apart: Default::default() })
+            (claim.name.clone(), VolumeRecord::new(claim, NodeId(1), Time(1)))
         };
         let node = Node { volumes: names.iter().map(record).collect(), ..node() };
         Transaction::new(Time(5), vec![], vec![Op::PutNode(Box::new(node))])

@@ -128,14 +128,14 @@ fn format_is_repaired_from_a_backup() {
 #[test]
 fn empty_volume_does_not_displace_the_backups_of_another_origin() {
     let bed = Bed::new();
-    for (time, origin) in [(1, "first"), (2, "first"), (3, "empty"), (4, "empty")] {
+    for (time, origin) in [(1, "first"), (2, "first"), (3, "empty"), (300_000, "empty")] {
         let mut writer = bed.begin().expect("begun");
         let sender = TreeSender::new(8 << 10).pass(&bed.at(""), &mut writer).expect("passed");
         let verified = writer.finish(sender.files(), Source { time, origin: origin.to_owned(), ..Source::default() });
         VerifiedBackup::publish(vec![verified.expect("finished")]).expect("published");
     }
     assert_eq!(bed.repository().prune(&"1d".parse().expect("valid"), &writer("host1", "1")).expect("pruned"), 2);
-    assert_eq!(bed.repository().backups().expect("listed").iter().map(|backup| backup.time).collect::<Vec<_>>(), [2, 4]);
+    assert_eq!(bed.repository().backups().expect("listed").iter().map(|backup| backup.time).collect::<Vec<_>>(), [2, 300_000]);
 }
 
 #[test]

@@ -9,9 +9,12 @@ use skep_engine::error::{EngineError, Result, conflict};
 use skep_host_api::shim::Orphans;
 use skep_types::backup::ContainerCommand;
 use skep_types::container::ExecConfig;
+use skep_types::mask::Mask;
 
-/// Max bytes of error messages that are reported: the last ones.
+/// Max characters of error messages that are reported: the last ones.
 const MAX_ERRORS: usize = 300;
+/// Max bytes of error messages that are kept. Secrets are removed before the cut, which could divide one.
+const MAX_KEPT: usize = 4096;
 /// Time for an abandoned command to release its lock at the end of its input. Then it ends with all its processes.
 const RELEASE: Duration = Duration::from_secs(2);
 
@@ -37,16 +40,20 @@ pub(super) struct RunningCommand {
     id: String,
     stream: AttachStream,
     errors: Vec<u8>,
+    mask: Mask,
     has_ended: bool,
 }
 
 impl RunningCommand {
     pub(super) async fn start(engine: &Arc<Engine>, label: &'static str, order: &ContainerCommand) -> Result<Self> {
+        let mut mask = Mask::default();
+        mask.add_variables(&engine.find(&order.container)?.info().config.env);
+        mask.add_command(&order.command);
         let cmd = arguments(&order.command);
         let config = ExecConfig { cmd, attach_stdin: true, attach_stdout: true, attach_stderr: true, ..ExecConfig::default() };
         let id = engine.exec_create(&order.container, config).await?;
         let stream = engine.exec_start(&id, Orphans::Killed).await?;
-        Ok(Self { engine: Arc::clone(engine), label, id, stream, errors: Vec::new(), has_ended: false })
+        Ok(Self { engine: Arc::clone(engine), label, id, stream, errors: Vec::new(), mask, has_ended: false })
     }
 
     pub(super) async fn end_input(&self) {
@@ -61,7 +68,7 @@ impl RunningCommand {
                 return Some(bytes);
             }
             self.errors.extend_from_slice(&bytes);
-            self.errors.drain(..self.errors.len().saturating_sub(MAX_ERRORS));
+            self.errors.drain(..self.errors.len().saturating_sub(MAX_KEPT));
         }
         self.has_ended = true;
         None
@@ -76,9 +83,10 @@ impl RunningCommand {
         }
     }
 
-    /// Returns the end of the command's error output.
+    /// Returns the end of the command's error output, without secrets.
     pub(super) fn errors(&self) -> String {
-        String::from_utf8_lossy(&self.errors).trim().to_owned()
+        let text = self.mask.apply(String::from_utf8_lossy(&self.errors).trim());
+        text.chars().skip(text.chars().count().saturating_sub(MAX_ERRORS)).collect()
     }
 
     /// Returns an error with the command's own messages.

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use skep_archive::pass::TreeSender;
-use skep_backup::{BackupWriter, Counters, Keep, Source, Storage, VerifiedBackup, Writer};
+use skep_backup::{BackupWriter, Counters, Keep, Repository, Source, Storage, VerifiedBackup, Writer};
 use skep_engine::Engine;
 use skep_engine::error::{EngineError, Result, invalid};
 use skep_engine_api::BackupTarget;
@@ -47,6 +47,12 @@ pub(super) struct Making {
     /// The command that locks the database during the last pass.
     pub(super) lock: Option<ContainerCommand>,
     pub(super) keep: Option<Keep>,
+    /// The text of `keep`, which the backups record.
+    rules: String,
+    /// A user has requested the backups.
+    pub(super) is_manual: bool,
+    /// Names of backups that the target must have.
+    pub(super) expected: Vec<String>,
     writer: Writer,
     pub(super) counters: Arc<Counters>,
     /// Size of all files in bytes, once it is known.
@@ -88,6 +94,9 @@ impl Making {
             node: None,
             lock: None,
             keep: if keep.is_empty() { None } else { Some(keep.parse::<Keep>().map_err(|e| invalid(e.to_string()))?) },
+            rules: keep.to_owned(),
+            is_manual: false,
+            expected: Vec::new(),
             writer: writer(engine)?,
             counters: Arc::default(),
             total: Arc::default(),
@@ -107,6 +116,7 @@ impl Making {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "the target is inside the volume"));
         }
         let storage = self.node.clone().map_or_else(|| open(&self.target, self.runtime.clone()), Ok)?;
+        self.require_expected(&*storage)?;
         let mut copies = self.begin(&storage)?;
         self.early_passes(&mut copies)?;
         let time = self.last_pass(&mut copies)?.unix_seconds();
@@ -120,7 +130,16 @@ impl Making {
             // With the label of a preview, restored files would be deleted after a day.
             let volume = self.engine.volumes.get(&tree.name).ok().filter(|volume| volume.preview().is_none());
             let labels = volume.map(|volume| volume.labels).unwrap_or_default();
-            verified.push(writer.finish(sender.files(), Source { time, origin: origin_text(tree.origin), partners, labels })?);
+            let source = Source {
+                time,
+                origin: origin_text(tree.origin),
+                partners,
+                labels,
+                keep: self.rules.clone(),
+                is_manual: self.is_manual,
+                parents: self.engine.volumes.parents(&tree.name),
+            };
+            verified.push(writer.finish(sender.files(), source)?);
         }
         let published = VerifiedBackup::publish(verified)?;
         if let Some(keep) = &self.keep {
@@ -132,6 +151,19 @@ impl Making {
         Ok(results
             .map(|((tree, (_, backup)), damaged_packs)| StoredBackup { damaged_packs, ..stored(&tree.name, &backup) })
             .collect())
+    }
+
+    /// Fails if the target has lost what the swarm has written there. Nothing must be written before this check.
+    fn require_expected(&self, storage: &dyn Storage) -> io::Result<()> {
+        for name in &self.expected {
+            if !Repository::exists(storage, name)? {
+                return Err(io::Error::other(format!(
+                    "the target has lost the backups of {name}: mount its file system. To start again without them, repeat skep \
+                     protect --to, or change skep.backup.to"
+                )));
+            }
+        }
+        Ok(())
     }
 
     fn begin<'a>(&'a self, storage: &'a Arc<dyn Storage>) -> io::Result<Vec<TreeCopy<'a>>> {

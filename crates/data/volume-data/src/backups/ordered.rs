@@ -275,6 +275,8 @@ async fn make(engine: Arc<Engine>, names: Vec<String>, node: Option<Arc<dyn Stor
     };
     making.node = node;
     making.lock = order.lock;
+    making.is_manual = order.is_manual;
+    making.expected = order.expected;
     let what = match (&order.dump, names.len()) {
         (Some(_), _) => "",
         (None, 1) => "volume ",

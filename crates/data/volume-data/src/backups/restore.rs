@@ -13,7 +13,6 @@ use skep_engine::Engine;
 use skep_engine::error::{Result, conflict, invalid};
 use skep_engine_api::{BackupTarget, RestoreOrder};
 use skep_types::host::Progress;
-use skep_types::spec::Labels;
 use skep_types::stored_backup::StoredBackup;
 use skep_types::{MoveId, OriginId, Time};
 use tokio::runtime::Handle;
@@ -168,13 +167,13 @@ impl Download {
         self.receive(id, &mut BTreeMap::new())
     }
 
-    /// Like [`to_received`](Self::to_received). Also collects the labels of the volumes.
-    fn receive(&self, id: MoveId, labels: &mut BTreeMap<String, Labels>) -> io::Result<Vec<StoredBackup>> {
+    /// Like [`to_received`](Self::to_received). Also collects the backup of each volume.
+    fn receive(&self, id: MoveId, used: &mut BTreeMap<String, Backup>) -> io::Result<Vec<StoredBackup>> {
         let receive = |(name, (repository, backup)): (&String, (Repository, Backup))| {
             let mut files = TreeReceiver::new(self.engine.volumes.received(id, name));
             let losses = repository.restore(&backup, &mut files, &self.counters)?;
             if losses.is_empty() {
-                labels.insert(name.clone(), backup.labels.clone());
+                used.insert(name.clone(), backup.clone());
                 return Ok(stored(name, &backup));
             }
             let text = format!(
@@ -199,14 +198,15 @@ impl Download {
     /// Replaces the files of the volumes.
     pub(super) fn to_volumes(&self) -> io::Result<Vec<StoredBackup>> {
         let id = MoveId(u128::from_ne_bytes(skep_engine::random().map_err(io::Error::other)?));
-        let mut labels = BTreeMap::new();
-        let backups = self.receive(id, &mut labels)?;
+        let mut used = BTreeMap::new();
+        let backups = self.receive(id, &mut used)?;
         let replace = |backup: &StoredBackup| {
+            let (labels, parents) = used.remove(&backup.volume).map(|used| (used.labels, used.parents)).unwrap_or_default();
             if let Some(path) = self.directories.get(&backup.volume) {
-                self.engine.volumes.adopt_if_free(&backup.volume, path)?;
+                self.engine.volumes.adopt_if_free(&backup.volume, path, &parents)?;
             }
             self.engine.volumes.install_restored(id, &backup.volume, backup.origin)?;
-            self.engine.volumes.inherit_labels(&backup.volume, labels.remove(&backup.volume).unwrap_or_default())
+            self.engine.volumes.inherit_labels(&backup.volume, labels)
         };
         let is_unused = backups.iter().try_for_each(|backup| must_be_unused(&self.engine, &backup.volume));
         let installed = is_unused.and_then(|()| backups.iter().try_for_each(replace));

@@ -14,9 +14,6 @@ use super::make::{Making, Tree};
 use super::restore::Download;
 use super::{failure, listed, ordered, until_dropped};
 
-/// Number of the newest backups that stay. Each change makes one, so a mistake would displace the state before it at once.
-const LATEST: usize = 20;
-
 /// The backups with one name in a target. Dropping the future of a method cancels its work.
 pub struct TreeBackups {
     engine: Arc<Engine>,
@@ -31,15 +28,15 @@ impl TreeBackups {
         Self { engine: Arc::clone(engine), name: name.to_owned(), target: ordered::target(location, access) }
     }
 
-    /// Makes a backup of a directory, and keeps the latest ones and those that the rules in `keep` select.
+    /// Makes a backup of a directory, with the retention `keep`. With `has_stacks`, the target must have a backup of the stacks.
     ///
     /// # Errors
     /// Those of the target.
-    pub async fn back_up(self, directory: &Path, origin: OriginId, keep: &str) -> Result<()> {
+    pub async fn back_up(self, directory: &Path, origin: OriginId, keep: &str, has_stacks: bool) -> Result<()> {
         let operation = format!("back up {} to {}", self.name, self.target.location);
         let tree = Tree { name: self.name, at: directory.to_owned(), origin };
         let mut making = Making::new(&self.engine, vec![tree], self.target, keep)?;
-        making.keep = making.keep.map(|keep| keep.with_latest(LATEST));
+        making.expected.extend(has_stacks.then(|| skep_types::recovery::STACKS.to_owned()));
         until_dropped(Arc::clone(&making.counters), move || making.run()).await.map(drop).map_err(|e| failure(&operation, &e))
     }
 

@@ -22,7 +22,7 @@ impl Sequence {
         self.settle()?;
         let target = self.swarm.dir().join(TARGET);
         std::fs::create_dir_all(&target).map_err(failed)?;
-        self.swarm.must(&format!("protect --to {}", target.display()))?;
+        self.swarm.must(&format!("protect --key skep-recovery.key --to {}", target.display()))?;
         self.settle()?;
         let rows = [0, 1].map(|volume| self.journal.expected(volume));
         self.swarm.must(&format!("volume backup {}", self.volumes[0]))?;

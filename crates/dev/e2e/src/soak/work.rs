@@ -65,8 +65,9 @@ const ROUTINE: [&str; 8] = [
      skep volume rm v$n && skep network rm n$n",
     "skep network create -d overlay --attachable o$n && skep network create b$n && skep run --rm --network o$n --network b$n \
      -v l$n:/l -v files:/v -p 80 busybox sh -c 'head -c 65536 /dev/urandom >/v/rows' && skep volume rm l$n",
-    "skep volume backup files --to $PWD/backups/files --key key --keep 1d",
-    "rm -f swarm.backup && skep swarm backup swarm.backup",
+    "skep volume backup files --to $PWD/backups/files --key key --keep 1d && \
+     skep volume backups --prune files --from $PWD/backups/files --key key",
+    "rm -f swarm.backup && skep swarm backup --key key swarm.backup",
     "sleep 1; skep network rm o$n b$n",
     // As in Docker, the host that builds keeps its old images until a user removes them.
     "skep image prune -af && skep builder prune -af",
@@ -92,6 +93,8 @@ impl<'a> Operator<'a> {
             .into_iter()
             .try_for_each(|dir| fs::create_dir_all(operator.dir.join(dir)))?;
         fs::write(operator.dir.join("compose.yaml"), COMPOSE)?;
+        fs::write(operator.dir.join("compose.preview.yaml"), "secrets: {token: {file: test-token}}")?;
+        fs::write(operator.dir.join("test-token"), "test")?;
         fs::write(operator.dir.join("key"), "0123456789abcdef".repeat(4))?;
         operator.write_version("0", SERVER)?;
         operator.set_clocks(0)?;

@@ -58,7 +58,7 @@ fn hosts_are_added_upgraded_and_removed_over_ssh() {
     hosts_are_upgraded_one_after_the_other(w);
 
     fails(w, "node1", "skep host rm node3 </dev/null", &["Nothing was changed"]);
-    ok(w, "node1", "skep host rm --force node3");
+    ok(w, "node1", "skep host rm --force --delete-data node3");
     let nodes = ok(w, "node1", "skep node ls --format '{{.Hostname}}'");
     assert!(!nodes.contains("node3"), "{nodes}");
     let (_, left) = w.run("node3", LEFTOVERS);
@@ -201,7 +201,7 @@ mod long {
         );
 
         ok(w, "node2", "skep volume create data && echo kept > /var/lib/skep/volumes/data/_data/file");
-        ok(w, "node1", "skep host rm --force --keep-data node2");
+        ok(w, "node1", "skep host rm --force node2");
         let kept = ok(w, "node2", "[ ! -e /usr/local/bin/skep ] && cat /var/lib/skep/volumes/data/_data/file");
         assert_eq!(kept.trim(), "kept");
         fails(w, "node1", "skep host rm --force --lost node3", &["node3 is ready, not lost"]);

@@ -78,9 +78,12 @@ fn packages_run_services_and_leave_nothing() {
 
     ok(&mut bed, "node2", "skep playground up --hosts 1 --no-service");
     ok(&mut bed, "node2", "nft list chain ip filter DOCKER-USER");
-    let removed = ok(&mut bed, "node2", "skep uninstall --force");
+    let removed = ok(&mut bed, "node2", "skep uninstall --force --delete-data");
     assert!(removed.contains("Left the swarm") && removed.contains("Skep is uninstalled"), "{removed}");
-    ok(&mut bed, "node1", "skep uninstall --force && dpkg --purge skep");
+    ok(&mut bed, "node1", "skep volume create data && echo kept > /var/lib/skep/volumes/data/_data/file");
+    let kept = ok(&mut bed, "node1", "skep uninstall --force > /dev/null && cat /var/lib/skep/volumes/data/_data/file");
+    assert_eq!(kept.trim(), "kept");
+    ok(&mut bed, "node1", "rm -r /var/lib/skep && dpkg --purge skep");
     for (host, before) in ["node1", "node2"].into_iter().zip(before) {
         assert_eq!(ok(&mut bed, host, TRACES), before, "{host} is as before the installation");
     }

@@ -4,6 +4,7 @@
 
 mod access;
 mod browser;
+mod canaries;
 mod data_browser;
 mod deploy_browser;
 mod details;

@@ -3,7 +3,7 @@
 //! They need root and the docker client. Without them, tests report that they are skipped; in CI they fail.
 
 mod advice;
-mod alerts;
+pub(crate) mod alerts;
 mod api_walk;
 mod attachable;
 pub(crate) mod authority;

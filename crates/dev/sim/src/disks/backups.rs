@@ -73,9 +73,9 @@ impl BackupStore {
             .ok_or_else(|| format!("no backups of {names:?} with the origins {:?} were made together", order.preferred))
     }
 
-    fn prune(&mut self, name: &str, keep: &Keep) {
+    fn prune(&mut self, name: &str, keep: &Keep, now: Time) {
         let stored: Vec<skep_backup::Backup> = self.of(name).map(Backup::stored).collect();
-        let kept = keep.among(&stored.iter().collect::<Vec<_>>());
+        let kept = keep.among(&stored.iter().collect::<Vec<_>>(), now.unix_seconds());
         for backup in self.all.iter_mut().filter(|backup| backup.name == name) {
             let stored = backup.stored();
             backup.is_deleted |= !kept.contains(&(stored.origin, stored.time));
@@ -128,7 +128,7 @@ impl AllDisks {
             let made: Vec<Backup> = volumes.into_iter().map(backup).collect();
             all.backups.all.extend(made.iter().cloned());
             if let Ok(keep) = order.keep.parse() {
-                names.iter().for_each(|name| all.backups.prune(name, &keep));
+                names.iter().for_each(|name| all.backups.prune(name, &keep, time));
             }
             Ok(made)
         })

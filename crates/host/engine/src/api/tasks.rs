@@ -44,8 +44,8 @@ const DRIVERS: [(&str, &str); 14] = [
     ("Volume", "local"),
 ];
 
-/// Max bytes of a command's output to keep. They become part of a task's status.
-const MAX_OUTPUT: usize = 300;
+/// Max bytes of a command's output to keep. Its last line becomes part of a task's status. A cut within it could divide a secret.
+const MAX_OUTPUT: usize = 4096;
 
 /// Collects the paths in a directory of devices. Returns `None` if the list is incomplete.
 fn list_devices(directory: &Path, found: &mut BTreeSet<String>) -> Option<()> {

@@ -7,13 +7,14 @@
 //!
 //! Nothing is stored in the directory. Another one at its path counts as other files, so no task starts with a mount point or a new clone.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use skep_archive::Directory;
+use skep_archive::{Access, Directory};
 use skep_types::container::VolumeInfo;
 use skep_types::directory::{DirectoryId, HostDirectory, belongs_to_host, is_placeholder};
 use skep_types::stamp::{Stamp, VolumeClaim};
@@ -55,13 +56,28 @@ pub(super) fn identify(dir: &Directory) -> io::Result<DirectoryId> {
 }
 
 /// Opens a directory of the user. A missing one is created as for a bind mount.
-pub(super) fn open_or_create(path: &str) -> io::Result<Directory> {
+fn open_or_create(path: &str) -> io::Result<Directory> {
     match Directory::open(Path::new(path)) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => {
             fs::create_dir_all(path).and_then(|()| Directory::open(Path::new(path)))
         }
         opened => opened,
     }
+}
+
+/// Opens a directory for files that return to it. One above it may have been all that kept other users out, so missing ones get the access
+/// in `parents`, or else are private.
+pub(super) fn open_for_return(path: &str, parents: &BTreeMap<String, Access>) -> io::Result<Directory> {
+    let missing: Vec<&Path> = Path::new(path).ancestors().skip(1).take_while(|parent| !parent.exists()).collect();
+    let created = missing.iter().rev().map(|parent| Directory::create(parent)).collect::<io::Result<Vec<_>>>()?;
+    let dir = open_or_create(path)?;
+    // The outermost one is the last, so that no other user can change the path meanwhile.
+    for (parent, opened) in missing.iter().zip(created.iter().rev()) {
+        if let Some(access) = parent.to_str().and_then(|parent| parents.get(parent)) {
+            opened.set_access(*access)?;
+        }
+    }
+    Ok(dir)
 }
 
 /// Reads the directory of the volume in `dir`. An earlier release may have put files in the place of the symlink.
@@ -79,6 +95,14 @@ pub(super) fn describe(info: &mut VolumeInfo, path: &str) {
 impl VolumeStore {
     pub(super) fn directory(&self, name: &str) -> Option<StoredDirectory> {
         crate::lock(&self.directories).get(name).cloned()
+    }
+
+    /// Returns the access to the directories above that of a volume, by their paths. Empty if its files are in the data root. Blocks.
+    #[must_use]
+    pub fn parents(&self, name: &str) -> BTreeMap<String, Access> {
+        let Some(stored) = self.directory(name) else { return BTreeMap::new() };
+        let describe = |parent: &Path| Some((parent.to_str()?.to_owned(), Directory::open(parent).ok()?.access().ok()?));
+        Path::new(&stored.directory.path).ancestors().skip(1).filter_map(describe).collect()
     }
 
     /// Changes the directory of a volume, first on disk, then in memory.
@@ -160,13 +184,15 @@ impl VolumeStore {
         }
     }
 
-    /// Gives a new volume the directory at a path, unless that has files or cannot be used. The volume is then in the data root. Blocks.
+    /// Gives a new volume the directory at a path, unless that has files or cannot be used. The volume is then in the data root.
+    /// `parents` are those of its backup; see [`parents`](Self::parents). Blocks.
     ///
     /// # Errors
     /// Those of [`adopt_directory`](Self::adopt_directory).
-    pub fn adopt_if_free(&self, name: &str, path: &str) -> Result<()> {
+    pub fn adopt_if_free(&self, name: &str, path: &str, parents: &BTreeMap<String, Access>) -> Result<()> {
         let is_free = || {
-            open_or_create(path).and_then(|dir| dir.names()).is_ok_and(|names| names.iter().all(|name| is_placeholder(name)))
+            let names = open_for_return(path, parents).and_then(|dir| dir.names());
+            names.is_ok_and(|names| names.iter().all(|name| is_placeholder(name)))
         };
         let is_taken = crate::lock(&self.directories).values().any(|other| Path::new(path).starts_with(&other.directory.path));
         let is_of_host = belongs_to_host(Path::new(path)) && Path::new(path).exists();

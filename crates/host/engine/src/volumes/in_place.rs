@@ -16,7 +16,7 @@ use skep_archive::pass::TreeReceiver;
 use skep_types::MoveId;
 
 use super::VolumeStore;
-use super::directories::{DirectoryState, StoredDirectory, open_or_create};
+use super::directories::{DirectoryState, StoredDirectory, open_for_return};
 use super::kept::{MOVED, STAMP, unless_missing};
 use super::replaced::copy_tree;
 use crate::files::write_json;
@@ -113,7 +113,7 @@ impl VolumeStore {
             // The daemon was killed before it had the new files.
             return self.record_step(name, None);
         }
-        let dir = open_or_create(&directory.path)?;
+        let dir = open_for_return(&directory.path, &Default::default())?;
         let found = self.locate(&directory.path, &dir)?;
         if found.id != directory.id {
             if replacement.is_emptied || replacement.aside.is_none() {

@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use skep_engine_api::Result as ApiResult;
-use skep_types::answers::{PortAnswers, ProbeRequest};
+use skep_types::answers::{Answer, Patience, PortAnswers, Probe, ProbeRequest};
 use skep_types::attach::HeldAddress;
 use skep_types::container::CreateContainer;
 use skep_types::control::NodeLocalNetwork;
@@ -39,6 +39,7 @@ struct Host {
     pulled: Mutex<Vec<String>>,
     no_registry: AtomicBool,
     has_client: AtomicBool,
+    answers: Mutex<PortAnswers>,
 }
 
 fn missing() -> ControlError {
@@ -62,7 +63,7 @@ impl Host {
 #[async_trait]
 impl TaskEngine for Host {
     async fn probe(&self, _: &str, _: &ProbeRequest) -> ApiResult<PortAnswers> {
-        Ok(PortAnswers::new())
+        Ok(self.answers.lock().unwrap().clone())
     }
     fn node(&self) -> NodeDescription {
         NodeDescription { hostname: "alpha".to_owned(), ..NodeDescription::default() }
@@ -333,6 +334,23 @@ async fn wait_reports_failed_health_checks_and_the_end() {
     assert_eq!(turn, Ok(ContainerEvent::Unhealthy));
     host.change(task, |_, phase| (phase.state, phase.exit_code, phase.oom) = (ContainerState::Exited, 137, true));
     assert_eq!(runner.wait(task).await, Ok(ContainerEvent::Ended(TaskExit { code: 137, error: None, oom: true })));
+}
+
+#[tokio::test(start_paused = true)]
+async fn errors_in_the_place_of_a_stopped_task_do_not_wait_for_the_health_check() {
+    for (interrupts, status, fails) in [(true, 500, true), (true, 503, false), (false, 500, false)] {
+        let (host, runner) = runner();
+        let mut given = assignment(1);
+        let patience = Patience { errors: Duration::from_millis(500), start: WORK };
+        given.probe =
+            Some(Box::new(Probe { host: String::new(), before: vec![(80, Answer::Status(200))], patience, interrupts }));
+        runner.prepare(&given).await.expect("created");
+        runner.start(&given, &[]).await.expect("started");
+        host.change(given.task.id, |_, phase| phase.health = Some(HealthStatus::Starting));
+        host.answers.lock().unwrap().insert(80, Answer::Status(status));
+        let result = tokio::time::timeout(if fails { WORK } else { 100 * WORK }, runner.healthy(&given)).await;
+        assert_eq!(result.ok().map(|turn| turn.is_err()), fails.then_some(true), "{interrupts} {status}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

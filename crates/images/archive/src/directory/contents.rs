@@ -9,7 +9,30 @@ use super::{Directory, set_mode, set_owner};
 use crate::remove_entry;
 use crate::root::os;
 
+/// The owner, the group and the mode of a directory.
+pub type Access = (u32, u32, u32);
+
 impl Directory {
+    /// Returns its owner, group and mode.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn access(&self) -> io::Result<Access> {
+        let own = fstat(&self.fd)?;
+        Ok((own.st_uid, own.st_gid, Mode::from_raw_mode(own.st_mode).as_raw_mode()))
+    }
+
+    /// Sets its owner, group and mode.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn set_access(&self, (uid, gid, mode): Access) -> io::Result<()> {
+        // The largest number means no change to the kernel.
+        let valid = |id: u32| (id != u32::MAX).then_some(id);
+        set_owner(&self.fd, (valid(uid).map(Uid::from_raw), valid(gid).map(Gid::from_raw)))?;
+        set_mode(&self.fd, Mode::from_raw_mode(mode))
+    }
+
     fn describe(&self) -> io::Result<Statx> {
         Ok(statx(&self.fd, "", AtFlags::EMPTY_PATH, StatxFlags::INO | StatxFlags::BTIME | StatxFlags::MNT_ID)?)
     }
@@ -48,9 +71,7 @@ impl Directory {
     /// # Errors
     /// Those of the disk. Some entries may have moved.
     pub fn move_contents(&self, to: &Self) -> io::Result<()> {
-        let own = fstat(&self.fd)?;
-        set_owner(&to.fd, (Some(Uid::from_raw(own.st_uid)), Some(Gid::from_raw(own.st_gid))))?;
-        set_mode(&to.fd, Mode::from_raw_mode(own.st_mode))?;
+        to.set_access(self.access()?)?;
         for name in self.names()? {
             renameat(&self.fd, os(&name), &to.fd, os(&name))?;
         }

@@ -119,7 +119,8 @@ impl Planner<'_> {
             recipe = recipe.text(space);
         }
         // The history shows the arguments of the build, because they influence the result.
-        let values = state.args.iter().map(|name| format!("{name}={}", state.variables.get(name).unwrap_or_default()));
+        let masked = state.variables.masked();
+        let values = state.args.iter().map(|name| format!("{name}={}", masked.get(name).unwrap_or_default()));
         let count = Some(state.args.len()).filter(|count| *count > 0).map(|count| format!("|{count}"));
         let words: Vec<String> = count.into_iter().chain(values).chain(args.clone()).collect();
         let created_by = format!("RUN {}{MARK}", words.join(" "));

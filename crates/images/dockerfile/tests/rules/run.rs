@@ -4,7 +4,7 @@ use skep_dockerfile::{
     BuildRequest, CacheMount, CacheSharing, FileSource, SecretMount, SshMount, StepMount, StepMountKind, StepNetwork,
 };
 
-use super::{error, history, last_run, names, plan, plan_with, request};
+use super::{error, history, last_run, names, plan, plan_with, request, with_args};
 
 /// Returns the mounts of a single `RUN` instruction in `/w`.
 fn mounts(options: &str) -> Vec<StepMount> {
@@ -32,6 +32,16 @@ fn steps_use_the_settings_of_the_image() {
     assert_eq!((run.user.as_str(), run.directory.as_str(), run.shown.as_str()), ("me:us", "/w", "/bin/sh -c x"));
     assert_eq!(last_run(&plan("FROM a\nRUN x\n")).directory, "/");
     assert_eq!(last_run(&plan("FROM scratch\nRUN x\n")).env.len(), 1, "PATH");
+}
+
+#[test]
+fn secret_arguments_reach_the_command_but_not_the_output_or_the_history() {
+    let arguments = with_args(&[("NPM_TOKEN", "canary"), ("INDEX", "https://me:canary@a.test"), ("V", "1")]);
+    let graph = plan_with("FROM a\nARG NPM_TOKEN INDEX V\nRUN x $NPM_TOKEN $INDEX $V\n", &arguments);
+    assert!(last_run(&graph).env.contains(&"NPM_TOKEN=canary".to_owned()));
+    assert_eq!(names(&graph)[1], "[2/2] RUN x ••• https://xxxxx@a.test 1");
+    let history = history(&graph).join("\n");
+    assert!(history.contains("V=1") && !history.contains("canary"), "{history}");
 }
 
 #[test]

@@ -472,7 +472,7 @@ impl SwarmBackend for KeyBackend {
         not_for_keys()
     }
 
-    async fn backup(&self) -> ApiResult<Vec<u8>> {
+    async fn backup(&self, _: skep_types::Secret) -> ApiResult<Vec<u8>> {
         not_for_keys()
     }
 

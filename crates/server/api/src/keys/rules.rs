@@ -20,6 +20,7 @@ use skep_types::stack::RUN_STACK_LABEL;
 use skep_types::stack_key::{OwnStack, PREVIEW_PREFIX, StackKey};
 
 use super::needs::{self, Need};
+use super::retention;
 
 /// The reason for a refusal, for users.
 pub(super) type Checked = Result<(), String>;
@@ -283,10 +284,14 @@ impl<'a> Rules<'a> {
             Need::Port(port) => is_main && self.key.ports.contains(port),
             Need::Service(name) => self.is_own_service(name),
             Need::Backups(to, secret) => {
-                let target = protect::Settings::of(Some(&self.tables.settings)).and_then(|settings| settings.target);
-                is_main && target.is_some_and(|target| target.to == to && target.secret == secret)
+                is_main && self.target().is_some_and(|target| target.to == to && target.secret == secret)
             }
         }
+    }
+
+    /// Returns the target of the swarm's backups.
+    fn target(&self) -> Option<protect::Target<'a>> {
+        protect::Settings::of(Some(&self.tables.settings))?.target
     }
 
     fn refusal(&self, need: &Need) -> String {
@@ -407,7 +412,9 @@ impl<'a> Rules<'a> {
         if !self.may_send_password(spec) {
             return refuse("another registry would get its stored password: use --with-registry-auth".to_owned());
         }
-        Ok(())
+        let deployed = self.tables.services.iter().map(|service| &service.spec);
+        let known = deployed.filter(|old| stack_of(&old.labels) == self.stack).chain(&self.tables.earlier);
+        retention::check(spec, known, self.target()).or_else(refuse)
     }
 
     /// False if credentials that the service has stored would go to a registry for which they were not given.

@@ -297,3 +297,39 @@ fn middleware_can_come_with_its_user_but_names_no_foreign_login() {
     assert_eq!([&own, &user].map(|spec| rules.check_service(spec, Stage::Final)), [Ok(()), Ok(())]);
     assert!(rules.check_service(&login("http://blog_web:80/private"), Stage::Final).is_err());
 }
+
+#[test]
+fn key_shortens_no_retention() {
+    let mut swarm = Swarm::new();
+    let settings = [(skep_options::protect::TO, "s3://b"), (skep_options::protect::SECRET, "key")];
+    swarm.tables.settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+    let of = |name: &str, labels: Value| {
+        let mut patch = volume(name);
+        merge(&mut patch, &json!({"Labels": {"skep.backup": "@daily"}}));
+        merge(&mut patch, &json!({"Labels": labels}));
+        patch
+    };
+    let keep = |text: &str| json!({"skep.backup.keep": text});
+    let own = json!({"skep.backup.to": "/own", "skep.backup.secret": "own"});
+    let mut limited = own.clone();
+    merge(&mut limited, &keep("1000d 1000w 1000m"));
+    for patch in [of("shop_long", keep("7d 4w 12m 5y")), of("shop_short", keep("1d")), of("shop_all", own.clone())] {
+        swarm.deploy("shop", &patch);
+        assert_eq!(swarm.check("shop", &patch), Ok(()));
+    }
+    for patch in [of("shop_new", json!({})), of("shop_new", keep("72h,7d,4w,12m")), of("shop_short", keep("2d"))] {
+        assert_eq!(swarm.check("shop", &patch), Ok(()));
+    }
+    let mut renamed = of("shop_long", json!({}));
+    renamed["Name"] = json!("shop_other");
+    for patch in [
+        of("shop_new", keep("1d")),
+        of("shop_new", keep("1000h,12m")),
+        of("shop_long", json!({})),
+        renamed,
+        of("shop_all", limited.clone()),
+        of("shop_new", limited),
+    ] {
+        assert!(swarm.check("shop", &patch).is_err_and(|error| error.contains("cannot shorten the retention")), "{patch}");
+    }
+}

@@ -99,6 +99,7 @@ pub(super) fn shown(deploy: &Deploy) -> DeployView {
         state: step.state,
         error: step.error.clone(),
         task: step.task.map(|task| task.to_string()).unwrap_or_default(),
+        has_written: step.has_written,
     };
     let cancelled = deploy.is_cancelled.then_some("the deploy was cancelled");
     let errors = cancelled.into_iter().chain(deploy.steps.iter().flat_map(|step| step.error.lines()));

@@ -16,7 +16,7 @@ use skep_types::certificate::RenewRequest;
 use skep_types::control::AdvertiseFrom;
 use skep_types::control::{ControlRequest, ControlResponse, RestoreRequest, SwarmStatus};
 use skep_types::underlay::TunnelStage;
-use skep_types::{Time, hostport};
+use skep_types::{Secret, Time, hostport};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::request::typed;
@@ -84,11 +84,17 @@ pub(crate) async fn status(State(app): State<ApiState>) -> Handled {
     Ok(Json(shown(&app.cluster.status().await?)).into_response())
 }
 
+/// Returns the key of a backup in a request. Empty if there is none.
+fn backup_key(headers: &HeaderMap) -> Secret {
+    headers.get("X-Skep-Unlock-Key").map(|key| String::from_utf8_lossy(key.as_bytes()).into_owned()).unwrap_or_default().into()
+}
+
 /// Returns a backup of the managers' state.
 ///
+/// - Request: the header `X-Skep-Unlock-Key` with at least 32 random characters, unless the swarm has autolock or `skep protect`
 /// - Response: the backup as `application/octet-stream`
-pub(crate) async fn backup(State(app): State<ApiState>) -> Handled {
-    let bytes = app.cluster.backup().await?;
+pub(crate) async fn backup(State(app): State<ApiState>, headers: HeaderMap) -> Handled {
+    let bytes = app.cluster.backup(backup_key(&headers)).await?;
     Ok(([(header::CONTENT_TYPE, "application/octet-stream")], bytes).into_response())
 }
 
@@ -118,7 +124,7 @@ pub(crate) async fn restore(
         advertise_addr,
         advertise_from,
         listen_addr,
-        unlock_key: headers.get("X-Skep-Unlock-Key").and_then(|v| v.to_str().ok()).unwrap_or_default().to_owned().into(),
+        unlock_key: backup_key(&headers),
         backup: axum::body::to_bytes(body, MAX_BACKUP)
             .await
             .map_err(|e| ApiError::invalid(format!("read the backup (max {MAX_BACKUP} bytes): {e}")))?

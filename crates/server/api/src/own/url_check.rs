@@ -152,7 +152,7 @@ pub(crate) async fn check(State(app): State<ApiState>, body: JsonBody) -> Handle
 /// Requests an address of a stack at a node.
 pub async fn visit(node: Ipv4Addr, address: &StackAddress) -> Answer {
     let urls = match address {
-        // A host name without a certificate answers only without encryption.
+        // Without a certificate, a local name answers without encryption, and so does one that allows this.
         StackAddress::Host(name) => vec![format!("https://{name}"), format!("http://{name}")],
         StackAddress::Port(HTTPS) => vec![format!("https://{node}")],
         StackAddress::Port(port) => vec![format!("http://{node}:{port}")],

@@ -1,19 +1,26 @@
 //! Rights of viewers of the web page: calls that only read, and responses without passwords.
 
 use axum::Json;
-use axum::body::{Body, to_bytes};
+use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::{MatchedPath, Request};
 use axum::http::{Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use futures_util::TryStreamExt;
 use hyper::body::Body as _;
 use serde_json::Value;
+use skep_options::{SCALE_VALUE, VOLUME_BEFORE, backup};
 use skep_types::control::Code;
+use skep_types::mask::{HIDDEN, program, shown_value, without_credentials};
 
 use crate::error::ApiError;
 
-/// Replaces hidden values.
-const HIDDEN: &str = "•••";
+/// Starts of the labels of Skep and Docker, which the page needs. The others are settings of other programs, like variables.
+const OWN_LABELS: [&str; 3] = ["skep.", "com.skep.", "com.docker."];
+/// Labels whose value is a command.
+const COMMAND_LABELS: [&str; 4] = [backup::DUMP, backup::LOCK, VOLUME_BEFORE, SCALE_VALUE];
+/// The attributes in events of containers and images that are not labels.
+const ATTRIBUTES: [&str; 7] = ["name", "oldName", "image", "exitCode", "signal", "execID", "execDuration"];
 /// Max size of a response whose values are hidden. Lists of 10,000 tasks have 20 MB.
 const MAX_JSON: usize = 128 << 20;
 
@@ -24,15 +31,17 @@ enum ViewerContent {
     Unchanged,
     /// JSON in which the values of environment variables and similar settings are hidden.
     Hidden,
+    /// A stream of events, in which commands and labels are hidden.
+    Events,
 }
-use ViewerContent::{Hidden, Unchanged};
+use ViewerContent::{Events, Hidden, Unchanged};
 
 /// The calls that viewers may make. All others are refused, including those that are added later.
 const CALLS: &[(Method, &str, ViewerContent)] = &[
     (Method::GET, "/_ping", Unchanged),
     (Method::GET, "/version", Unchanged),
     (Method::GET, "/info", Unchanged),
-    (Method::GET, "/events", Unchanged),
+    (Method::GET, "/events", Events),
     (Method::GET, "/containers/json", Hidden),
     (Method::GET, "/containers/{id}/json", Hidden),
     (Method::GET, "/containers/{id}/logs", Unchanged),
@@ -45,8 +54,9 @@ const CALLS: &[(Method, &str, ViewerContent)] = &[
     (Method::GET, "/volumes/{name}", Hidden),
     (Method::GET, "/networks", Hidden),
     (Method::GET, "/networks/{id}", Hidden),
-    (Method::GET, "/nodes", Hidden),
-    (Method::GET, "/nodes/{id}", Hidden),
+    // The labels of nodes are for placement.
+    (Method::GET, "/nodes", Unchanged),
+    (Method::GET, "/nodes/{id}", Unchanged),
     (Method::GET, "/services", Hidden),
     (Method::GET, "/services/{id}", Hidden),
     (Method::GET, "/services/{id}/logs", Unchanged),
@@ -64,7 +74,7 @@ const CALLS: &[(Method, &str, ViewerContent)] = &[
     (Method::GET, "/skep/v1/watch", Unchanged),
     (Method::GET, "/skep/v1/why/{target}", Hidden),
     (Method::GET, "/skep/v1/logs", Unchanged),
-    (Method::GET, "/skep/v1/events", Unchanged),
+    (Method::GET, "/skep/v1/events", Events),
     (Method::GET, "/skep/v1/timeline", Unchanged),
     (Method::GET, "/skep/v1/services/{id}/scale-history", Unchanged),
     (Method::GET, "/skep/v1/load", Hidden),
@@ -87,13 +97,6 @@ fn content(method: &Method, route: &str, path: &str) -> Option<ViewerContent> {
     CALLS.iter().find(|(allowed, pattern, _)| is_method(allowed) && *pattern == route).map(|(_, _, content)| *content)
 }
 
-/// True for options that can contain a password: options of mounts (`o`), and those of log drivers and plugins.
-fn is_sensitive(option: &str) -> bool {
-    const WORDS: [&str; 6] = ["password", "passwd", "secret", "token", "credential", "key"];
-    let option = option.to_ascii_lowercase();
-    option == "o" || WORDS.iter().any(|word| option.contains(word))
-}
-
 /// Hides the value of a variable in the form `NAME=VALUE`.
 fn hide_variable(variable: &mut Value) {
     if let Some((name, _)) = variable.as_str().and_then(|text| text.split_once('=')) {
@@ -101,22 +104,108 @@ fn hide_variable(variable: &mut Value) {
     }
 }
 
-/// Hides values of environment variables, sensitive options, and the data of configs. `name` is the name of the value's field,
-/// and `is_option` is set for fields of options.
-fn hide(name: &str, is_option: bool, value: &mut Value) {
+/// Returns the program of a command line, and a mark if it has arguments.
+fn shown_command(line: &str) -> String {
+    match program(line) {
+        name if name == line.trim() || name == HIDDEN => name.to_owned(),
+        name => format!("{name} {HIDDEN}"),
+    }
+}
+
+fn shown_label(name: &str, value: &str) -> String {
+    if value.is_empty() {
+        String::new()
+    } else if COMMAND_LABELS.contains(&name) {
+        shown_command(value)
+    } else if OWN_LABELS.iter().any(|start| name.starts_with(start)) {
+        without_credentials(value)
+    } else {
+        HIDDEN.to_owned()
+    }
+}
+
+/// Keeps the first words of a command, of which the last one is the program, and hides the others.
+fn hide_arguments(words: &mut Vec<Value>, kept: usize) {
+    if words.len() > kept {
+        words.truncate(kept);
+        words.push(HIDDEN.into());
+    }
+    for word in words {
+        *word = shown_command(word.as_str().unwrap_or_default()).into();
+    }
+}
+
+/// Returns a text for viewers. `name` is the name of its field, and `parent` that of the object with the field.
+fn shown_text(parent: &str, name: &str, text: &str) -> String {
+    match (parent, name) {
+        _ if text.is_empty() => String::new(),
+        ("Labels", _) => shown_label(name, text),
+        (_, "Data") => String::new(),
+        // The options of a mount, and the texts of a container that no agent has masked.
+        ("Options" | "DriverOpts", "o") | ("Log", "Output") | ("State", "Error") => HIDDEN.to_owned(),
+        ("Options" | "DriverOpts" | "Config", _) => shown_value(name, text),
+        (_, "Command") => shown_command(text),
+        _ => without_credentials(text),
+    }
+}
+
+/// Hides values of variables and labels, arguments of commands, sensitive options, and the data of configs. `name` is the name of
+/// the value's field, and `parent` that of the object with the field.
+fn hide(parent: &str, name: &str, value: &mut Value) {
     match value {
-        Value::Array(variables) if name == "Env" => variables.iter_mut().for_each(hide_variable),
-        Value::Array(all) => all.iter_mut().for_each(|value| hide("", false, value)),
+        Value::Array(all) => match name {
+            "Env" => all.iter_mut().for_each(hide_variable),
+            // With an entry point, even the first word is an argument.
+            "Args" | "Cmd" => hide_arguments(all, 0),
+            "Command" | "Entrypoint" => hide_arguments(all, 1),
+            "Test" => hide_arguments(all, 2),
+            _ => all.iter_mut().for_each(|value| hide(parent, name, value)),
+        },
         Value::Object(fields) => {
-            let are_options = matches!(name, "Options" | "DriverOpts" | "Config");
-            for (name, value) in fields {
-                hide(name, are_options, value);
+            // A container whose command is one word with spaces has all of it as its path.
+            if fields.contains_key("Args")
+                && let Some(Value::String(path)) = fields.get_mut("Path")
+            {
+                *path = shown_command(path);
+            }
+            for (field, value) in fields {
+                hide(name, field, value);
             }
         }
-        Value::String(text) if name == "Data" => text.clear(),
-        Value::String(text) if is_option && is_sensitive(name) => HIDDEN.clone_into(text),
+        Value::String(text) => *text = shown_text(parent, name, text),
         _ => {}
     }
+}
+
+/// Hides the labels in the event of a container or an image, and the arguments of an exec, such as a health check.
+fn hide_event(event: &mut Value) {
+    if event["Type"] != "container" && event["Type"] != "image" {
+        return;
+    }
+    for field in ["Action", "status"] {
+        if let Some(Value::String(action)) = event.get_mut(field)
+            && let Some((kind, command)) = action.split_once(": ").filter(|(kind, _)| kind.starts_with("exec_"))
+        {
+            *action = format!("{kind}: {}", shown_command(command));
+        }
+    }
+    let attributes = event.pointer_mut("/Actor/Attributes").and_then(Value::as_object_mut);
+    for (name, value) in attributes.into_iter().flatten().filter(|(name, _)| !ATTRIBUTES.contains(&name.as_str())) {
+        *value = shown_label(name, value.as_str().unwrap_or_default()).into();
+    }
+}
+
+/// Hides the values in a stream of events. Each part of the body is one event; any other part is withheld.
+fn hidden_events(response: Response) -> Response {
+    if !response.status().is_success() {
+        return response;
+    }
+    let shown = |part: Bytes| {
+        let Ok(mut event) = serde_json::from_slice::<Value>(&part) else { return Bytes::new() };
+        hide_event(&mut event);
+        Bytes::from(format!("{event}\r\n"))
+    };
+    response.map(|body| Body::from_stream(body.into_data_stream().map_ok(shown)))
 }
 
 /// Hides the values in a JSON response. Other responses are withheld, because they cannot be checked.
@@ -132,7 +221,7 @@ async fn hidden(response: Response) -> Response {
     let (status, body) = (response.status(), response.into_body());
     let value = to_bytes(body, MAX_JSON).await.ok().and_then(|bytes| serde_json::from_slice::<Value>(&bytes).ok());
     let Some(mut value) = value else { return withheld() };
-    hide("", false, &mut value);
+    hide("", "", &mut value);
     (status, Json(value)).into_response()
 }
 
@@ -142,6 +231,7 @@ pub(crate) async fn guard(request: Request<Body>, next: Next) -> Response {
     match content(request.method(), &route, request.uri().path()) {
         Some(Unchanged) => next.run(request).await,
         Some(Hidden) => hidden(next.run(request).await).await,
+        Some(Events) => hidden_events(next.run(request).await),
         None => {
             let text = format!("viewers cannot use {} {}: ask for a link with the role admin", request.method(), route);
             ApiError::new(Code::PermissionDenied, text).into_response()
@@ -209,12 +299,36 @@ mod tests {
             "LogConfig": {"Type": "splunk", "Config": {"splunk-token": "secret", "splunk-url": "u"}},
             "Options": {"type": "cifs", "o": "password=secret"},
         }]);
-        hide("", false, &mut value);
+        hide("", "", &mut value);
         let text = value.to_string();
         assert!(!text.contains("secret") && !text.contains("c2VjcmV0"), "{text}");
         for shown in ["\"A=•••\"", "\"C=•••\"", "\"Image\":\"web\"", "\"splunk-url\":\"u\"", "\"cifs\"", "\"Hostname\":\"h\""]
         {
             assert!(text.contains(shown), "{shown}: {text}");
         }
+    }
+
+    #[test]
+    fn arguments_and_labels_of_other_programs_are_hidden() {
+        let labels = json!({"skep.host": "a.test", "skep.backup.dump": "dump -pcanary", "traefik.auth.users": "a:canary"});
+        let mut value = json!([{
+            "Spec": {"Labels": labels, "Command": ["sh", "-c", "x canary"], "Args": ["canary"]},
+            "Config": {"Cmd": ["canary"], "Entrypoint": ["a canary"], "Healthcheck": {"Test": ["CMD-SHELL", "cli -a canary"]}},
+            "Path": "a canary", "Args": [], "Command": "redis --requirepass canary",
+            "State": {"Error": "exec: canary", "Health": {"Log": [{"Output": "canary"}]}},
+            "LogDriver": {"Options": {"url": "https://me:canary@logs.test"}},
+        }]);
+        hide("", "", &mut value);
+        assert!(!value.to_string().contains("canary"), "{value}");
+        assert_eq!(value[0]["Spec"]["Labels"]["skep.host"], "a.test");
+        assert_eq!(value[0]["Spec"]["Command"], json!(["sh", "•••"]));
+        assert_eq!(value[0]["Config"]["Healthcheck"]["Test"], json!(["CMD-SHELL", "cli •••"]));
+
+        let action = "exec_start: cli -a canary";
+        let actor = json!({"Attributes": {"name": "web", "other": "canary"}});
+        let mut event = json!({"Type": "container", "Action": action, "status": action, "Actor": actor});
+        hide_event(&mut event);
+        assert!(!event.to_string().contains("canary"), "{event}");
+        assert_eq!((&event["Action"], &event["Actor"]["Attributes"]["name"]), (&json!("exec_start: cli •••"), &json!("web")));
     }
 }

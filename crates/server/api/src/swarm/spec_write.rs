@@ -191,8 +191,8 @@ pub(crate) fn task(t: &TaskSpec, defaults: bool) -> Value {
     out["ContainerSpec"] = container(&t.container, defaults);
     out["Resources"] = resources(&t.resources);
     out["Placement"] = Value::Object(placement);
-    if let Some(policy) = t.restart.clone().or(defaults.then(RestartPolicy::default)) {
-        out["RestartPolicy"] = restart(&policy);
+    if let Some(policy) = &t.restart {
+        out["RestartPolicy"] = restart(policy);
     }
     if !networks.is_empty() {
         out["Networks"] = Value::Array(networks);
@@ -269,6 +269,9 @@ pub(crate) fn service(s: &ServiceSpec, defaults: bool) -> Value {
     let mut out = json!({"Name": s.name, "Labels": s.labels, "EndpointSpec": endpoint(&s.endpoint)});
     // Unlike the macro, assignments do not copy their values.
     out["TaskTemplate"] = task(&s.task, defaults);
+    if defaults {
+        out["TaskTemplate"]["RestartPolicy"] = restart(&skep_options::restart_policy(&s.labels, &s.task));
+    }
     out["Mode"] = mode;
     for (key, config) in [("UpdateConfig", &s.update), ("RollbackConfig", &s.rollback)] {
         if let Some(config) = config.clone().or((defaults && !s.mode.is_job()).then(UpdateConfig::default)) {

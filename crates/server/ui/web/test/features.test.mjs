@@ -130,7 +130,7 @@ test("a backup and a check report their results, also after their dialog is clos
   await sees(page, "ago: 1 of 3 backups damaged");
 
   await button(page, "Back up…").click();
-  await sees(page, "this backup replaces an earlier one of the same day");
+  await sees(page, "kept for at least a week");
   await shot(page, "back-up");
   const held = new Promise((resolve) => page.route("**/make", resolve, { times: 1 }));
   await button(page, "Back up").click();

@@ -13,6 +13,7 @@ use super::needed::NeededPaths;
 use super::options::QueryParameters;
 use super::private;
 use crate::app::Failure;
+use crate::commands::protect::key::is_key_file;
 use crate::output::human::cause;
 
 /// Larger files cannot be Dockerfiles; the parser has a lower limit.
@@ -257,7 +258,10 @@ impl Inputs {
 impl ContextFiles {
     fn choose(&self, path: &Path, is_directory: bool) -> Choice {
         let needed = self.needed.choose(path);
-        if needed == Choice::Skip || self.ignored.is_empty() {
+        if needed == Choice::Skip || (!is_directory && is_key_file(&self.directory.join(path))) {
+            return Choice::Skip;
+        }
+        if self.ignored.is_empty() {
             return needed;
         }
         let path = with_slashes(path);
@@ -271,11 +275,11 @@ impl ContextFiles {
 }
 
 impl ArchiveParts {
-    /// Returns the paths of files with passwords or private keys.
-    pub(super) fn private_files(&self) -> Vec<PathBuf> {
+    /// Returns the paths of some files for which `is_private` is true.
+    pub(super) fn private_files(&self, is_private: &dyn Fn(&Path) -> bool) -> Vec<PathBuf> {
         let mut all = Vec::new();
         for files in self.folders.iter().filter_map(|folder| folder.from.as_ref()) {
-            let found = private::find(&files.directory, |path, is_directory| files.choose(path, is_directory));
+            let found = private::find(&files.directory, |path, is_directory| files.choose(path, is_directory), is_private);
             all.extend(found.into_iter().map(|path| files.directory.join(path)));
         }
         all
@@ -328,6 +332,8 @@ mod tests {
         write("dockerfile", "FROM scratch");
         write("d/in", "");
         write("d/out", "");
+        // No pattern is needed for this one.
+        write("d/skep-recovery.key", crate::commands::protect::key::SAMPLE);
         write(".dockerignore", "*\n!d/in\n");
         let place = dir.path().to_str().expect("text");
         let expected = "context/ context/d/ context/d/in dockerfile/ dockerfile/dockerfile.dockerignore dockerfile/dockerfile \

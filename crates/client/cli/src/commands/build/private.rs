@@ -18,7 +18,9 @@ const FOREIGN: [&str; 5] = [".git", ".venv", "node_modules", "vendor", "venv"];
 /// Ends of the names of `.env` files without real values.
 const TEMPLATES: [&str; 6] = [".defaults", ".dist", ".example", ".sample", ".template", ".test"];
 
-fn is_private(path: &Path, name: &str) -> bool {
+/// True for a file with passwords or a private key.
+pub(crate) fn is_private(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
     if name == ".env" || name.starts_with(".env.") {
         return !TEMPLATES.iter().any(|end| name.ends_with(end));
     }
@@ -29,12 +31,11 @@ fn is_private(path: &Path, name: &str) -> bool {
     // The build reports files that cannot be read.
     let _ = File::open(path).and_then(|file| file.take(MAX_READ).read_to_end(&mut start));
     let (start, _) = skep_units::encoding::decode_lossy(&start);
-    // `skep protect` writes the second kind into the directory of the project.
     ["PRIVATE KEY-----", "SKEP_BACKUP_KEY="].iter().any(|mark| start.contains(mark))
 }
 
 /// Returns the private files below `root` that `choose` takes, relative to it.
-pub(super) fn find(root: &Path, choose: impl Fn(&Path, bool) -> Choice) -> Vec<PathBuf> {
+pub(super) fn find(root: &Path, choose: impl Fn(&Path, bool) -> Choice, is_private: &dyn Fn(&Path) -> bool) -> Vec<PathBuf> {
     let mut directories = VecDeque::from([PathBuf::new()]);
     let mut found = Vec::new();
     let mut left = MAX_ENTRIES;
@@ -51,7 +52,7 @@ pub(super) fn find(root: &Path, choose: impl Fn(&Path, bool) -> Choice) -> Vec<P
                 Choice::Take | Choice::Enter if kind.is_dir() && !FOREIGN.contains(&name.as_str()) => {
                     directories.push_back(path)
                 }
-                Choice::Take if kind.is_file() && is_private(&entry.path(), &name) => found.push(path),
+                Choice::Take if kind.is_file() && is_private(&entry.path()) => found.push(path),
                 _ => {}
             }
         }
@@ -82,7 +83,8 @@ mod tests {
             let path = dir.path().join(name);
             fs::create_dir_all(path.parent().expect("a parent")).and_then(|()| fs::write(&path, text)).expect("written");
         }
-        let found = find(dir.path(), |path, _| if path == Path::new("ignored") { Choice::Skip } else { Choice::Take });
+        let found =
+            find(dir.path(), |path, _| if path == Path::new("ignored") { Choice::Skip } else { Choice::Take }, &is_private);
         let expected = [".env", ".env.production", "deploy/id_ed25519", "skep-recovery.key"].map(PathBuf::from);
         assert_eq!(BTreeSet::from_iter(found), expected.into());
     }

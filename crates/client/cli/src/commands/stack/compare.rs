@@ -28,6 +28,7 @@ const FIVE_SECONDS: i64 = 5_000_000_000;
 
 /// Normalizes a service spec: removes default values and sorts lists whose order has no meaning.
 fn normal(spec: &Value) -> Value {
+    let has_schedule = skep_options::TRIGGERS.iter().any(|label| spec["Labels"][*label].is_string());
     let mut spec = spec.clone();
     let task = &mut spec["TaskTemplate"];
     // Updates keep this counter.
@@ -35,7 +36,10 @@ fn normal(spec: &Value) -> Value {
     remove_if(task, "Runtime", &json!("container"));
     remove_if(&mut task["ContainerSpec"], "Isolation", &json!("default"));
     let policy = json!({"Condition": "any", "Delay": FIVE_SECONDS, "MaxAttempts": 0, "Window": 0});
-    defaulted(task, "RestartPolicy", &policy);
+    // A job with a schedule is not restarted unless it has a policy.
+    if !has_schedule {
+        defaulted(task, "RestartPolicy", &policy);
+    }
     sort(&mut task["Networks"], &["Target"]);
     sort(&mut task["ContainerSpec"]["Mounts"], &["Target"]);
     sort(&mut task["ContainerSpec"]["Secrets"], &["SecretName", "File"]);

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
-use skep_compose::Stack;
+use skep_compose::{Stack, StackService};
 
 use super::image::{self, Resolve};
 use super::plan::{self, ContentKind, Current, DeployedObjects, NAMESPACE, ObjectStep};
@@ -35,6 +35,7 @@ pub async fn deploy(app: &App, matches: &Matches) -> Result<u8, Failure> {
         prunes: matches.on("prune"),
     };
     let mut stack = source::stack(&app.program, matches, name)?;
+    check_addresses(app, &stack).await?;
     host_port::add_host_ports(app, &mut stack).await?;
     if !matches.given("detach") && !matches.given("wait") {
         warn(DETACH_NOTICE);
@@ -51,6 +52,19 @@ pub async fn deploy(app: &App, matches: &Matches) -> Result<u8, Failure> {
         return Ok(0);
     }
     wait(app, app.client().await?, changed_services, matches.on("quiet")).await
+}
+
+/// Fails if a port has an address, and the daemon would ignore it.
+async fn check_addresses(app: &App, stack: &Stack) -> Result<(), Failure> {
+    let has_address = |service: &&StackService| {
+        service.body["EndpointSpec"]["Ports"].as_array().into_iter().flatten().any(|port| port["HostIP"].is_string())
+    };
+    match stack.services.iter().find(has_address) {
+        Some(StackService { position, key, .. }) if !crate::commands::build::is_skep(app).await? => Err(Failure::new(format!(
+            "{position}: service {key}: this daemon is Docker, which publishes a port on all addresses: remove the address, or the port"
+        ))),
+        _ => Ok(()),
+    }
 }
 
 /// Options of a deploy.

@@ -169,7 +169,7 @@ impl<'a> ManagedDeploy<'a> {
         print(&applied.objects.iter().filter_map(object_line).collect::<String>())?;
         match applied.deploy {
             Some(mut deploy) => {
-                deploy.warnings.retain(|warning| !plan.warnings.contains(warning));
+                deploy.warnings.retain(|warning| !plan.warnings.contains(warning) && !plan.questions.contains(warning));
                 self.report(deploy, waits, is_quiet).await
             }
             None => Ok(()),

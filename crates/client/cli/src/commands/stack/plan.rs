@@ -115,7 +115,7 @@ fn text(value: &Value) -> &str {
 }
 
 /// Returns the request that creates a secret or config under this name.
-pub(super) fn object_body(object: &Object, name: &str) -> Value {
+pub(crate) fn object_body(object: &Object, name: &str) -> Value {
     let mut body = object.create_body(name);
     body["Labels"][KEY] = json!(object.key);
     if let Some(data) = &object.data {

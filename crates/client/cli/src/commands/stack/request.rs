@@ -33,6 +33,14 @@ impl Lookups {
         Ok(Self { current, images, sends_credentials })
     }
 
+    /// Returns the image that a service gets, with its digest if that is known.
+    pub(crate) fn image_of(&self, service: &StackService) -> String {
+        let mut spec = service.body.clone();
+        // The request has the warning.
+        let _ = image::apply(&mut spec, service, &self.current, &self.images);
+        spec["TaskTemplate"]["ContainerSpec"]["Image"].as_str().unwrap_or_default().to_owned()
+    }
+
     /// Returns the request, and a warning for each image that gets no digest.
     pub(crate) fn request(&self, app: &App, stack: &Stack) -> (StackBody, Vec<String>) {
         let mut services: Vec<&StackService> = stack.services.iter().collect();

@@ -13,11 +13,16 @@ use super::failures;
 use super::status::{recovery, table};
 use crate::app::{App, Failure};
 use crate::client::escape;
+use crate::commands::protect::key::{draw, write_new};
+use crate::commands::volume::backup::key;
 use crate::grammar::Matches;
 use crate::output::human::cause;
 use crate::output::{print, print_bytes, warn};
 use crate::platform;
 use crate::response::typed;
+
+/// The header with the key of a backup.
+const KEY_HEADER: &str = "X-Skep-Unlock-Key";
 
 pub(super) async fn status(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let format = matches.text("format").unwrap_or("table");
@@ -42,8 +47,35 @@ pub(super) async fn status(app: &App, matches: &Matches) -> Result<u8, Failure> 
     Ok(0)
 }
 
+/// Returns the key in a key file as the value of a header. The file of `skep protect` has one that workers do not get.
+fn key_of(path: &str) -> Result<String, Failure> {
+    let (file, _) = key(path, false)?;
+    Ok(if file.stacks_key.is_empty() { file.key } else { file.stacks_key }.split_whitespace().collect())
+}
+
+/// True if the header line of a backup says that it is encrypted.
+fn is_encrypted(backup: &[u8]) -> bool {
+    let line = backup.split(|byte| *byte == b'\n').next().unwrap_or_default();
+    let head = line.splitn(3, |byte| *byte == b' ').nth(2).unwrap_or_default();
+    serde_json::from_slice::<Value>(head).is_ok_and(|head| head["sealed"] == true)
+}
+
 pub(super) async fn backup(app: &App, matches: &Matches) -> Result<u8, Failure> {
-    let bytes = app.unversioned().exchange("GET", "/skep/v1/swarm/backup", &[], Bytes::new()).await?;
+    let path = matches.text("key");
+    let new = path.filter(|path| !Path::new(path).exists());
+    let key = if new.is_some() { Some(draw()?) } else { path.map(key_of).transpose()? };
+    let headers = Vec::from_iter(key.as_deref().map(|key| (KEY_HEADER, key)));
+    let bytes = app.unversioned().exchange("GET", "/skep/v1/swarm/backup", &headers, Bytes::new()).await?;
+    if !is_encrypted(&bytes) {
+        return Err(Failure::new(
+            "back up the swarm: this manager cannot encrypt its secrets: upgrade it, or run the command there",
+        ));
+    }
+    if let Some((path, key)) = new.zip(key) {
+        let content = format!("SKEP_BACKUP_STACKS_KEY='{key}'\nSKEP_BACKUP_KEY='{}'\n", draw()?);
+        // The backup may go to the standard output.
+        warn(&write_new(Path::new(path), &content)?);
+    }
     save(Path::new(matches.arg(0)), &bytes)?;
     Ok(0)
 }
@@ -55,14 +87,19 @@ pub(super) async fn restore(app: &App, matches: &Matches) -> Result<u8, Failure>
         escape(matches.text_or_empty("advertise-addr")),
         escape(matches.text_or_empty("listen-addr"))
     );
-    let from_env = std::env::var("SKEP_UNLOCK_KEY").unwrap_or_default();
-    let key = matches.text("unlock-key").unwrap_or(&from_env);
-    let given = [("X-Skep-Unlock-Key", key)];
+    let key = match (matches.text("key"), matches.text("unlock-key")) {
+        (Some(_), Some(_)) => return Err(Failure::new("conflicting options: use either --key or --unlock-key")),
+        (Some(path), None) => key_of(path)?,
+        (None, Some(key)) => key.to_owned(),
+        (None, None) => std::env::var("SKEP_UNLOCK_KEY").unwrap_or_default(),
+    };
+    let given = [(KEY_HEADER, key.as_str())];
     let headers: &[(&str, &str)] = if key.is_empty() { &[] } else { &given };
     let answer = app.unversioned().exchange("POST", &path, headers, bytes.into()).await?;
     let id: Value = serde_json::from_slice(&answer).unwrap_or_default();
     print(&format!(
-        "Swarm restored: current node ({}) is now its only manager. Nodes that do not return by themselves need its address: skep swarm renew ADDRESS\n",
+        "Swarm restored: current node ({}) is now its only manager. Nodes that do not return by themselves need its address: skep swarm renew ADDRESS\n\
+         Services with volumes wait until you choose their files. When the nodes are back, run: skep why\n",
         id.as_str().unwrap_or_default()
     ))?;
     Ok(0)

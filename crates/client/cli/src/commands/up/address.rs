@@ -1,5 +1,7 @@
 //! The addresses of a stack's services. `up` requests each of them once, on the manager.
 
+use std::collections::BTreeSet;
+
 use futures_util::stream::{StreamExt, iter};
 use serde_json::Value;
 use skep_options::hosts;
@@ -13,6 +15,10 @@ use crate::options::filter;
 
 /// Max requests for an address that does not answer. The nodes learn within a moment where a new service runs.
 const ATTEMPTS: usize = 5;
+/// The same for a proxy that waits for a new application. With `PAUSE`, these are the two minutes that an update has.
+const ATTEMPTS_AT_START: usize = 120;
+/// The statuses with which a proxy says that its application does not answer.
+const GATEWAY_ERRORS: std::ops::RangeInclusive<u16> = 502..=504;
 /// Max requests at the same time. Over SSH, each is a connection of its own.
 const PARALLEL: usize = 8;
 /// Time between two requests for an address.
@@ -96,22 +102,34 @@ pub(crate) async fn add_traefik_hosts(app: &App, services: &mut [Value]) {
     }
 }
 
-/// Requests all addresses, several at a time.
-pub(super) async fn check_all(app: &App, addresses: Vec<ServiceAddress>) -> Vec<CheckedAddress> {
+/// Returns the services whose errors fail the command. As for the checks of the managers, `failure_action` turns this off.
+pub(super) fn judged(services: &[Value], deployed: &BTreeSet<String>) -> BTreeSet<String> {
+    let specs = || services.iter().map(|service| &service["Spec"]).filter(|spec| deployed.contains(text(&spec["Name"])));
+    if specs().any(|spec| matches!(text(&spec["UpdateConfig"]["FailureAction"]), "continue" | "pause")) {
+        return BTreeSet::new();
+    }
+    specs().filter(|spec| spec["Mode"]["Replicated"]["Replicas"] != 0).map(|spec| text(&spec["Name"]).to_owned()).collect()
+}
+
+/// Requests all addresses, several at a time. Those of `starting` services get the time of a first start.
+pub(super) async fn check_all(app: &App, addresses: Vec<ServiceAddress>, starting: &BTreeSet<String>) -> Vec<CheckedAddress> {
     let check = |address: ServiceAddress| async move {
-        let response = check(app, &address.url).await;
+        let response = check(app, &address.url, starting.contains(&address.service)).await;
         CheckedAddress { address, response }
     };
     iter(addresses).map(check).buffered(PARALLEL).collect().await
 }
 
-async fn check(app: &App, url: &str) -> CheckResult {
+async fn check(app: &App, url: &str, is_starting: bool) -> CheckResult {
     // Other protocols have no requests, and a wildcard stands for many names.
     if !url.starts_with("http") || url.contains('*') {
         return CheckResult::default();
     }
     let mut response = CheckResult::default();
-    for attempt in 0..ATTEMPTS {
+    for attempt in 0..ATTEMPTS_AT_START {
+        if attempt >= ATTEMPTS && !(is_starting && response.status.is_some_and(|status| GATEWAY_ERRORS.contains(&status))) {
+            break;
+        }
         if attempt > 0 {
             tokio::time::sleep(PAUSE).await;
         }
@@ -150,6 +168,13 @@ impl CheckedAddress {
     /// Returns the service if its log may explain why the address does not work.
     pub(super) fn failed_service(&self) -> Option<&str> {
         has_failed(&self.response).then_some(self.address.service.as_str())
+    }
+
+    /// Describes an error status, if the address belongs to one of the `judged` services.
+    pub(super) fn error(&self, judged: &BTreeSet<String>) -> Option<String> {
+        let ServiceAddress { service, url, .. } = &self.address;
+        let status = self.response.status.filter(|status| *status >= SERVER_ERROR && judged.contains(service))?;
+        Some(format!("{service} is deployed, but {url} answers with status {status}"))
     }
 
     /// Returns the service if its host name has no certificate yet.
@@ -246,5 +271,13 @@ For HTTPS, add the label skep.host with a host name to api
         assert!(report(&all, "10.0.0.1", None).contains("add a record for pr-1.a.test that"));
         assert_eq!(all.iter().filter_map(CheckedAddress::failed_service).collect::<Vec<_>>(), ["api"]);
         assert_eq!(all.iter().filter_map(CheckedAddress::uncertified_service).collect::<Vec<_>>(), ["web"]);
+
+        let deployed = ["web", "mail", "api"].map(str::to_owned).into();
+        let errors = |services: &[Value]| Vec::from_iter(all.iter().filter_map(|one| one.error(&judged(services, &deployed))));
+        assert_eq!(errors(&services), ["api is deployed, but http://10.0.0.1:81 answers with status 502"]);
+        let (mut stopped, mut unchecked) = (services.clone(), services);
+        stopped[2]["Spec"]["Mode"] = json!({"Replicated": {"Replicas": 0}});
+        unchecked[0]["Spec"]["UpdateConfig"] = json!({"FailureAction": "continue"});
+        assert!(errors(&stopped).is_empty() && errors(&unchecked).is_empty());
     }
 }

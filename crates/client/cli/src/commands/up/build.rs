@@ -1,6 +1,7 @@
 //! Builds the images of a Compose file: on the manager, or with `--build-here` on this computer.
 
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::UNIX_EPOCH;
 
@@ -240,9 +241,14 @@ fn words(build: &ServiceBuild) -> Vec<String> {
     build.options.iter().cloned().chain(caches).chain([build.context.clone()]).collect()
 }
 
+/// Returns some files that a build gets, and for which `is_private` is true.
+pub(super) fn private_files(app: &App, build: &ServiceBuild, is_private: &dyn Fn(&Path) -> bool) -> Vec<PathBuf> {
+    build::private_files(app, &words(build), build.dockerfile.as_deref(), is_private).unwrap_or_default()
+}
+
 /// Warns about secrets that would reach all nodes with the image.
 fn warn_about_private_files(app: &App, build: &ServiceBuild) {
-    for path in build::private_files(app, &words(build), build.dockerfile.as_deref()).unwrap_or_default() {
+    for path in private_files(app, build, &build::private::is_private) {
         let (path, service) = (path.display(), &build.service);
         warn(&format!("WARNING: {path} may become part of the image of {service}: add it to .dockerignore, and use a secret"));
     }

@@ -32,7 +32,7 @@ pub(super) struct GoalContext {
     /// Paths of a node that each service needs.
     pub(super) paths: BTreeMap<String, BTreeSet<String>>,
     pub(super) files: FilesBody,
-    /// Questions about mounts, each with the name of its service.
+    /// Questions that only the client can find, each with the name of its service.
     pub(super) questions: Vec<(String, String)>,
 }
 
@@ -46,17 +46,27 @@ pub(super) struct PlannedStack {
     pub(super) unpinned: Vec<String>,
 }
 
+/// Finds the images and the external objects of a stack.
+pub(super) async fn look_up(
+    app: &App,
+    matches: &Matches,
+    stack: &Stack,
+    before: &DeployedServices,
+) -> Result<Lookups, Failure> {
+    let current = Current { services: before.services(), ..fetch::without_services(app.client().await?, stack).await? };
+    Lookups::read(app, stack, current, Resolve::Always, matches.on("with-registry-auth")).await
+}
+
 /// Returns the plan for a stack.
 pub(super) async fn plan(
     app: &App,
     matches: &Matches,
     stack: &Stack,
     before: &DeployedServices,
+    lookups: &Lookups,
     context: GoalContext,
 ) -> Result<PlannedStack, Failure> {
     let sends_credentials = matches.on("with-registry-auth");
-    let current = Current { services: before.services(), ..fetch::without_services(app.client().await?, stack).await? };
-    let lookups = Lookups::read(app, stack, current, Resolve::Always, sends_credentials).await?;
     let (mut request, unpinned) = lookups.request(app, stack);
     platforms::confine_global(app, request.services.iter_mut().map(|service| &mut service.spec)).await?;
     request.keep = context.kept.into_iter().collect();

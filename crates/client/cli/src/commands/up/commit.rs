@@ -1,6 +1,7 @@
-//! The Git commit of a project, for the history of its stack.
+//! The Git commit of a project, for the history of its stack, and the files that belong to it.
 
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 /// Digits of a commit that the history shows.
@@ -8,12 +9,41 @@ const DIGITS: usize = 12;
 
 /// Returns the short ID of the commit, with `-dirty` if tracked files differ from it. Empty without Git or a repository.
 pub(super) fn of(directory: &Path) -> String {
+    let status = git(directory, &["status", "--porcelain=v2", "--branch", "--no-ahead-behind", "--untracked-files=no"]);
+    read(&status).unwrap_or_default()
+}
+
+/// Returns the output of Git. Empty without Git or a repository.
+fn git(directory: &Path, arguments: &[&str]) -> String {
     let mut git = Command::new("git");
     // Under sudo, Git would otherwise leave an index that its owner cannot write.
     git.args(["--no-optional-locks", "-c", "core.fsmonitor=false"]);
-    git.args(["status", "--porcelain=v2", "--branch", "--no-ahead-behind", "--untracked-files=no"]);
-    let output = git.current_dir(directory).stdin(Stdio::null()).output();
-    output.ok().and_then(|output| read(&String::from_utf8_lossy(&output.stdout))).unwrap_or_default()
+    let output = git.args(arguments).current_dir(directory).stdin(Stdio::null()).output();
+    output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default()
+}
+
+/// The files below a directory that Git tracks and that are unchanged. Each checkout has them, so they are not private.
+#[derive(Debug, Default)]
+pub(super) struct TrackedFiles(BTreeSet<PathBuf>);
+
+impl TrackedFiles {
+    pub(super) fn at(directory: &Path) -> Self {
+        let Ok(root) = directory.canonicalize() else { return Self::default() };
+        Self::read(&root, &git(&root, &["ls-files", "-z", "-t", "--cached", "--modified"]))
+    }
+
+    /// Reads a list that has each file with the tag `H`, and changed ones again with `C`.
+    pub(super) fn read(root: &Path, list: &str) -> Self {
+        let tagged = |tag: &str| -> BTreeSet<PathBuf> {
+            list.split('\0').filter_map(|entry| entry.strip_prefix(tag)).map(|name| root.join(name)).collect()
+        };
+        Self(&tagged("H ") - &tagged("C "))
+    }
+
+    /// True for such a file, and for the directories above it. The path has no symlinks.
+    pub(super) fn contains(&self, path: &Path) -> bool {
+        self.0.range(path.to_owned()..).next().is_some_and(|next| next.starts_with(path))
+    }
 }
 
 fn read(status: &str) -> Option<String> {

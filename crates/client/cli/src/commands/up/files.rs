@@ -40,6 +40,8 @@ pub(super) struct ProjectFiles {
     pub(super) former_name: Option<String>,
     /// Name that the stack would have without the argument and `--project-name`.
     pub(super) usual_name: Option<String>,
+    /// For a preview: the files `.env` that were read although the user has not named them, each with its variables.
+    pub(super) dotenv: Vec<(PathBuf, Variables)>,
 }
 
 /// Loads the files that the options and the variables name. `argument` names the stack. As in Compose, naming a service
@@ -71,6 +73,15 @@ pub(super) fn load(matches: &Matches, argument: Option<&str>, selected: &[String
     if matches.given("profile") {
         variables.insert(PROFILES.to_owned(), matches.list("profile").join(","));
     }
+    let mut dotenv = Vec::new();
+    if let Some(name) = matches.text("preview") {
+        variables.insert(preview::VARIABLE.to_owned(), name.to_owned());
+        if named_variable_files(matches).is_empty() {
+            for file in variable_files(matches, &here, &directory)? {
+                dotenv.push((here.join(&file.0), with_variables(Variables::new(), &[file])?.0));
+            }
+        }
+    }
     let from_variable = variables.get(PROJECT_NAME).filter(|name| !name.is_empty()).cloned();
     let chosen = given.or(from_variable.as_deref());
     // The files may use the variable, and only they can show whether they have a name of their own.
@@ -91,7 +102,7 @@ pub(super) fn load(matches: &Matches, argument: Option<&str>, selected: &[String
     }
     let former_name = stack_name(given, project.name(), &directory).ok().filter(|former| *former != name);
     let usual_name = stack_name(from_variable.as_deref(), project.name(), &directory).ok();
-    Ok(ProjectFiles { project, directory, name, former_name, usual_name })
+    Ok(ProjectFiles { project, directory, name, former_name, usual_name, dotenv })
 }
 
 fn split<'a>(lists: impl IntoIterator<Item = &'a str>, separator: &str) -> Vec<String> {

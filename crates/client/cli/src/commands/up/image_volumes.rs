@@ -13,8 +13,10 @@ use super::mounts::{is_global, mounts};
 use super::start::DeployedServices;
 use super::text;
 use crate::app::{App, Failure};
-use crate::client::escape;
+use crate::commands::image::pull;
+use crate::commands::stack::image::has_newer;
 use crate::commands::stack::plan::NAMESPACE;
+use crate::commands::stack::request::Lookups;
 use crate::config::auth;
 
 /// Max images that are looked up at the same time. Each takes one of the ten sessions of an SSH login.
@@ -29,11 +31,11 @@ fn is_mounted(spec: &Value, path: &str) -> bool {
 }
 
 /// Returns the volumes of an image. The manager's copy saves requests, which registries limit.
-async fn look_up(app: &App, service: &StackService, sends_credentials: bool) -> Result<Vec<String>, Failure> {
+async fn look_up(app: &App, service: &StackService, image: &str, sends_credentials: bool) -> Result<Vec<String>, Failure> {
     if skep_compose::is_program(&service.image) {
         return Ok(Vec::new());
     }
-    let image = service.image.split('/').map(escape).collect::<Vec<_>>().join("/");
+    let image = pull::path(image);
     match app.client().await?.call("GET", &format!("/images/{image}/json"), None).await {
         Ok(local) => {
             return Ok(local["Config"]["Volumes"].as_object().into_iter().flat_map(|all| all.keys().cloned()).collect());
@@ -47,28 +49,46 @@ async fn look_up(app: &App, service: &StackService, sends_credentials: bool) -> 
     serde_json::from_value(paths).map_err(|e| Failure::new(format!("read the volumes of {}: {e}", service.image)))
 }
 
-/// Adds the mounts, and a line of the plan for each. `unbuilt` are the images that a dry run has not built.
+/// Adds the mounts, and a line of the plan for each. `unbuilt` are the images that a dry run has not built. Returns a question for each
+/// new service whose volumes are unknown.
 pub(super) async fn add(
     app: &App,
     stack: &mut Stack,
     deployed: &DeployedServices,
+    lookups: &Lookups,
     unbuilt: &[String],
     sends_credentials: bool,
     notes: &mut BTreeMap<String, Vec<String>>,
-) -> Result<(), Failure> {
+) -> Vec<(String, String)> {
+    // The tag may have moved to a version with other volumes.
+    let image_of = |service: &StackService| match has_newer(service, &lookups.current, &lookups.images) {
+        true => lookups.image_of(service),
+        false => service.image.clone(),
+    };
     // Each run of a job begins with empty files.
     let lasting = stack.services.iter().filter(|service| !is_job(&service.body) && !unbuilt.contains(&service.image));
-    let by_image: BTreeMap<&String, &StackService> = lasting.map(|service| (&service.image, service)).collect();
-    let ask = async |service: &StackService| (service.image.clone(), look_up(app, service, sends_credentials).await);
-    let found: BTreeMap<_, _> = iter(by_image.into_values()).map(ask).buffered(PARALLEL).collect().await;
+    let by_image: BTreeMap<String, &StackService> = lasting.map(|service| (image_of(service), service)).collect();
+    let ask = async |(image, service): (String, &StackService)| {
+        let paths = look_up(app, service, &image, sends_credentials).await;
+        (image, paths)
+    };
+    let found: BTreeMap<_, _> = iter(by_image).map(ask).buffered(PARALLEL).collect().await;
+    let mut questions = Vec::new();
     for service in stack.services.iter_mut().filter(|service| !is_job(&service.body)) {
         let mut note = |line: String| notes.entry(service.name.clone()).or_default().push(line);
         // A registry that does not answer must not take files away.
         let old = deployed.spec(&service.name);
         let mut paths: BTreeSet<&str> = old.into_iter().flat_map(declared_paths).collect();
-        match found.get(&service.image) {
+        match found.get(&image_of(service)) {
             Some(Ok(declared)) => paths.extend(declared.iter().map(|path| path.trim_end_matches('/'))),
-            Some(Err(_)) if old.is_none() => note("its image cannot be read, so only the paths in volumes are kept".to_owned()),
+            Some(Err(Failure { message, .. })) if old.is_none() => {
+                let question = format!(
+                    "{}: its image cannot be read, so each new task loses the files in a VOLUME of the image: {message}. Correct the \
+                     name, pull the image on the manager, or use --with-registry-auth",
+                    service.name
+                );
+                questions.push((service.name.clone(), question));
+            }
             _ => {}
         }
         paths.retain(|path| path.starts_with('/') && !is_mounted(&service.body, path));
@@ -82,5 +102,5 @@ pub(super) async fn add(
             service.body["TaskTemplate"]["ContainerSpec"]["Mounts"] = mounts(&service.body).cloned().chain([mount]).collect();
         }
     }
-    Ok(())
+    questions
 }

@@ -22,6 +22,8 @@ pub(super) struct Surroundings<'a> {
     /// Sources of bind mounts with which a service of the stack has run. They have its files, so they stay.
     /// The value is true if the nodes create the path.
     pub(super) in_use: &'a BTreeMap<String, bool>,
+    /// The services and paths in containers that have run with a read-only copy.
+    pub(super) copies: &'a BTreeSet<(String, String)>,
     /// Describes a path of this computer.
     pub(super) examine: &'a dyn Fn(&Path) -> LocalPath,
 }
@@ -49,6 +51,8 @@ pub(super) struct MountNeeds {
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct ProjectVolume {
     pub(super) directory: PathBuf,
+    /// The directory as the plan shows it.
+    pub(super) shown: String,
     /// Paths within it that are mounted on their own.
     pub(super) parts: BTreeSet<PathBuf>,
 }
@@ -78,14 +82,31 @@ impl Surroundings<'_> {
         (service.relative_paths.contains(source) || is_inside) && !self.in_use.contains_key(source)
     }
 
-    /// Returns the paths that tasks can change. A single file of the project is sent, and is read-only then, unless it has `rw`.
+    fn has_copy(&self, service: &str, mount: &Value) -> bool {
+        self.copies.contains(&(service.to_owned(), text(&mount["Target"]).to_owned()))
+    }
+
+    /// True if a single file of the project can stay on the manager, where tasks write to it. A service that runs with a copy does not
+    /// write, and keeps that copy unless the mount has `rw`.
+    fn is_written_in_place(&self, stack: &Stack, service: &StackService, mount: &Value) -> bool {
+        let has_it = |other: &StackService| mounts(&other.body).any(|other| other["Source"] == mount["Source"]);
+        self.is_on_node
+            && (!self.has_copy(&service.name, mount) || service.written_paths.contains(text(&mount["Source"])))
+            && !stack.services.iter().any(|other| is_global(&other.body) && has_it(other))
+    }
+
+    /// Returns the paths that tasks can change.
     fn writable(&self, stack: &Stack) -> BTreeSet<PathBuf> {
         let mut paths = BTreeSet::new();
         for service in &stack.services {
             for mount in mounts(&service.body).filter(|mount| mount["Type"] == "bind" && mount["ReadOnly"] != true) {
                 let source = text(&mount["Source"]);
-                let path = Path::new(text(&mount["Source"]));
-                if if self.is_local(service, source) { (self.examine)(path) != LocalPath::File } else { !is_system(path) } {
+                let path = Path::new(source);
+                let is_writable = match self.is_local(service, source) {
+                    true => (self.examine)(path) != LocalPath::File || self.is_written_in_place(stack, service, mount),
+                    false => !is_system(path),
+                };
+                if is_writable {
                     paths.insert(path.to_owned());
                 }
             }
@@ -134,18 +155,7 @@ pub(super) fn decide(stack: &mut Stack, surroundings: &Surroundings<'_>) -> Moun
             let outer = path.ancestors().filter(is_related).last();
             let mut note = |line: String| needs.notes.entry(name.clone()).or_default().push(line);
             let kind = (outer.is_none() && is_local).then(|| (surroundings.examine)(&path));
-            let is_written_file = kind == Some(LocalPath::File)
-                && mount["ReadOnly"] != true
-                && service.written_paths.contains(text(&mount["Source"]));
-            let stays =
-                surroundings.is_on_node && (is_written_file || matches!(kind, Some(LocalPath::Missing | LocalPath::Immovable)));
-            if is_written_file && !stays {
-                needs.questions.push((name.clone(), format!(
-                    "{name}: {} has the option rw, but a single file of this computer is read-only in the swarm. Mount its directory, or \
-                     remove the option",
-                    shown(&path)
-                )));
-            }
+            let stays = surroundings.is_on_node && matches!(kind, Some(LocalPath::Missing | LocalPath::Immovable));
             if kind == Some(LocalPath::Missing) {
                 note(format!("{} does not exist, so the tasks get an empty directory", shown(&path)));
             }
@@ -155,6 +165,9 @@ pub(super) fn decide(stack: &mut Stack, surroundings: &Surroundings<'_>) -> Moun
                     *mount = json!({"Type": "tmpfs", "Target": mount["Target"], "ReadOnly": true});
                 }
                 None if is_local && !stays => {
+                    if mount["ReadOnly"] != true && !surroundings.has_copy(&name, mount) {
+                        needs.questions.push((name.clone(), read_only_question(&name, &shown(&path))));
+                    }
                     note(format!(
                         "{} is sent with the deploy, and is read-only. Changes arrive with the next deploy",
                         shown(&path)
@@ -169,9 +182,10 @@ pub(super) fn decide(stack: &mut Stack, surroundings: &Surroundings<'_>) -> Moun
                 }
                 Some(outer) if is_local && !surroundings.is_on_node => {
                     let volume = volume_name(outer);
-                    note(format!("{} is kept in the volume {volume}, which gets its files only once", shown(&path)));
+                    note(format!("{} is kept in the volume {volume}, which starts with its files", shown(&path)));
                     let needed = needs.volumes.entry(volume.clone()).or_default();
                     outer.clone_into(&mut needed.directory);
+                    needed.shown = shown(outer);
                     let mut options = json!({"NoCopy": true, "Labels": {NAMESPACE: stack.name}});
                     if let Some(part) = path.strip_prefix(outer).ok().filter(|_| path != outer) {
                         options["Subpath"] = json!(with_slashes(part).to_string_lossy());
@@ -183,6 +197,16 @@ pub(super) fn decide(stack: &mut Stack, surroundings: &Surroundings<'_>) -> Moun
                 }
                 _ if !is_local && is_system(&path) && (!is_runtime(&path) || is_socket(&path)) => {}
                 _ => {
+                    if is_local
+                        && mount["ReadOnly"] != true
+                        && outer == Some(&*path)
+                        && (surroundings.examine)(&path) == LocalPath::File
+                    {
+                        note(format!(
+                            "{} is writable, so it stays on this node. With :ro, it is sent to any node",
+                            shown(&path)
+                        ));
+                    }
                     // A change of this option alone must not replace tasks.
                     let is_created = surroundings.in_use.get(text(&mount["Source"])) != Some(&false);
                     if is_created && mount["BindOptions"]["CreateMountpoint"].is_null() {
@@ -197,6 +221,13 @@ pub(super) fn decide(stack: &mut Stack, surroundings: &Surroundings<'_>) -> Moun
         }
     }
     needs
+}
+
+fn read_only_question(service: &str, file: &str) -> String {
+    format!(
+        "{service} cannot write to {file}, because its nodes only get a copy of a single file. If it only reads the file, give the mount \
+         :ro. Otherwise, mount a directory with the file"
+    )
 }
 
 /// Returns a path as seen from the project, so that each checkout finds the same volume.
@@ -214,7 +245,7 @@ mod tests {
     use crate::commands::up::tests::stack;
 
     const FILE: &str = "services:
-  db: {image: i, volumes: ['./data:/data', './data/logs:/logs:ro', './a.conf:/a', './conf:/conf:ro']}
+  db: {image: i, volumes: ['./data:/data', './data/logs:/logs:ro', './a.conf:/a:ro', './conf:/conf:ro']}
   web: {image: i, volumes: ['/srv/media/new:/new', '/var/run/docker.sock:/s', '/mnt/nfs/a:/n'], deploy: {labels: {com.skep.shared-paths: /mnt/nfs}}}
   worker: {image: i, volumes: ['/srv/media:/m']}
 ";
@@ -223,8 +254,8 @@ mod tests {
     fn decided(is_on_node: bool, in_use: &[&str]) -> (MountNeeds, Vec<String>) {
         let (mut stack, in_use) = (stack(FILE), in_use.iter().map(|path| ((*path).to_owned(), false)).collect());
         let examine = |path: &Path| if path.ends_with("a.conf") { LocalPath::File } else { LocalPath::Directory };
-        let needs =
-            decide(&mut stack, &Surroundings { directory: Path::new("/x"), is_on_node, in_use: &in_use, examine: &examine });
+        let (directory, copies) = (Path::new("/x"), &BTreeSet::new());
+        let needs = decide(&mut stack, &Surroundings { directory, is_on_node, in_use: &in_use, copies, examine: &examine });
         let shown = |mount: &Value| {
             format!("{} {}{}", text(&mount["Type"]), text(&mount["Source"]), text(&mount["VolumeOptions"]["Subpath"]))
         };
@@ -255,17 +286,30 @@ mod tests {
     }
 
     #[test]
-    fn file_with_rw_stays_on_its_node_and_a_bound_volume_ties_its_service() {
-        let file = "services: {db: {image: i, volumes: ['./a.json:/a:rw', 'data:/d']}}
+    fn single_file_is_writable_or_a_question_and_a_bound_volume_ties_its_service() {
+        let file =
+            "services: {db: {image: i, volumes: ['./a.json:/a', 'data:/d']}, reader: {image: i, volumes: ['./a.json:/a:ro']}}
 volumes: {data: {driver_opts: {type: none, o: bind, device: ./data}}}";
-        for (is_on_node, paths, questions) in [(true, vec!["/x/a.json", "/x/data"], 0), (false, vec!["/x/data"], 1)] {
-            let directory = Path::new("/x");
-            let in_use = &BTreeMap::new();
+        let explicit: &str = file.replace(":/a'", ":/a:rw'").leak();
+        let global: &str = file.replace("reader: {", "reader: {deploy: {mode: global}, ").leak();
+        // The file, whether the manager has it, whether the service runs with a copy, and the results.
+        for (file, is_on_node, has_copy, is_bound, questions) in [
+            (file, true, false, true, 0),
+            (file, false, false, false, 1),
+            (global, true, false, false, 1),
+            (file, true, true, false, 0),
+            (file, false, true, false, 0),
+            (explicit, true, true, true, 0),
+        ] {
+            let (directory, in_use, mut stack) = (Path::new("/x"), &BTreeMap::new(), stack(file));
+            let copies = &BTreeSet::from_iter(has_copy.then(|| ("app_db".to_owned(), "/a".to_owned())));
             let needs =
-                decide(&mut stack(file), &Surroundings { directory, is_on_node, in_use, examine: &|_| LocalPath::File });
+                decide(&mut stack, &Surroundings { directory, is_on_node, in_use, copies, examine: &|_| LocalPath::File });
+            let paths = if is_bound { vec!["/x/a.json", "/x/data"] } else { vec!["/x/data"] };
             assert_eq!(Vec::from_iter(&needs.paths["app_db"]), paths);
+            assert_eq!(needs.sent.contains_key("app_reader"), !is_bound, "a reader sees what is written");
             assert_eq!(needs.questions.len(), questions);
-            assert!(needs.directories.is_empty());
+            assert!(!needs.directories.contains_key("/x/data"));
         }
     }
 

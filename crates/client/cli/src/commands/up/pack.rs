@@ -7,8 +7,11 @@ use std::path::{Path, PathBuf};
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 use skep_archive::local::{Attributes, with_slashes};
+use skep_types::directory::is_placeholder;
 use tar::{Builder, EntryType, Header};
 
+use super::production::LiveFiles;
+use crate::commands::protect::key::is_key_file;
 use crate::output::warn;
 
 /// Max bytes of one image. It is packed in memory, and each node of the service gets a copy.
@@ -55,6 +58,10 @@ pub(super) struct PackedFiles {
     pub(super) digest: String,
     /// A short digest of each path that was added, which does not depend on the other paths.
     pub(super) parts: Vec<String>,
+    /// A short digest of the names and contents of the files alone, which no umask changes. `None` if there are only placeholders.
+    pub(super) fingerprint: Option<String>,
+    /// Number of files and directories.
+    pub(super) entries: usize,
     /// ID of the image.
     pub(super) id: String,
     config: String,
@@ -67,6 +74,8 @@ pub(super) struct Packer {
     layer: Builder<Vec<u8>>,
     content: Sha256,
     parts: Vec<Sha256>,
+    fingerprint: Option<Sha256>,
+    entries: usize,
     bytes: u64,
 }
 
@@ -77,15 +86,25 @@ fn with_path(path: &Path, error: &io::Error) -> io::Error {
 
 impl Packer {
     pub(super) fn new() -> Self {
-        Self { layer: Builder::new(Vec::new()), content: Sha256::new(), parts: Vec::new(), bytes: 0 }
+        Self {
+            layer: Builder::new(Vec::new()),
+            content: Sha256::new(),
+            parts: Vec::new(),
+            fingerprint: None,
+            entries: 0,
+            bytes: 0,
+        }
     }
 
-    /// Adds a file, or a directory with all that it contains. Like a bind mount, this follows a symlink only at `source` itself.
-    pub(super) fn add(&mut self, source: &Path, name: &Path) -> io::Result<()> {
+    /// Adds a file, or a directory with all that it contains except `live` files. Like a bind mount, this follows a symlink only at
+    /// `source` itself.
+    pub(super) fn add(&mut self, source: &Path, name: &Path, live: &LiveFiles) -> io::Result<()> {
         self.parts.push(Sha256::new());
         let mut open = vec![(fs::canonicalize(source).map_err(|e| with_path(source, &e))?, name.to_owned())];
         while let Some((path, name)) = open.pop() {
             let mut children = self.entry(&path, &name).map_err(|e| with_path(&path, &e))?;
+            children.retain(|child| !is_key_file(&path.join(child)));
+            children.retain(|child| !live.contains(&path.join(child)));
             children.sort_by(|a, b| b.cmp(a));
             open.extend(children.into_iter().map(|child| (path.join(&child), name.join(&child))));
         }
@@ -99,6 +118,9 @@ impl Packer {
 
     /// Adds one entry, and returns the names within it.
     fn entry(&mut self, path: &Path, name: &Path) -> io::Result<Vec<PathBuf>> {
+        if is_key_file(path) {
+            return Err(io::Error::other("the key of all backups is never sent: if the service needs it, use a secret"));
+        }
         let meta = fs::symlink_metadata(path)?;
         self.bytes += HEADER_BYTES + if meta.is_file() { meta.len() } else { 0 };
         if self.bytes > MAX_BYTES {
@@ -149,6 +171,13 @@ impl Packer {
             digest.update(content);
         };
         update(&mut self.content, name);
+        self.entries += 1;
+        if !header.entry_type().is_dir() && !name.file_name().is_some_and(|name| is_placeholder(name.as_encoded_bytes())) {
+            let fingerprint = self.fingerprint.get_or_insert_default();
+            fingerprint.update(with_slashes(name).as_os_str().as_encoded_bytes());
+            fingerprint.update(format!("\0{}\0", content.len()));
+            fingerprint.update(content);
+        }
         if let Some(part) = self.parts.last_mut() {
             // The first component is the position of the path among the others.
             update(part, &name.iter().skip(1).collect::<PathBuf>());
@@ -162,8 +191,16 @@ impl Packer {
         // The image is only mounted, so it fits every architecture.
         let rootfs = json!({"type": "layers", "diff_ids": [digest(&layer)]});
         let config = json!({"architecture": "amd64", "os": "linux", "config": {}, "rootfs": rootfs}).to_string();
-        let parts = self.parts.into_iter().map(|part| hex::encode(&part.finalize()[..PART_BYTES])).collect();
-        Ok(PackedFiles { digest: hex::encode(self.content.finalize()), parts, id: digest(config.as_bytes()), config, layer })
+        let short = |part: Sha256| hex::encode(&part.finalize()[..PART_BYTES]);
+        Ok(PackedFiles {
+            digest: hex::encode(self.content.finalize()),
+            parts: self.parts.into_iter().map(short).collect(),
+            fingerprint: self.fingerprint.map(short),
+            entries: self.entries,
+            id: digest(config.as_bytes()),
+            config,
+            layer,
+        })
     }
 }
 
@@ -207,7 +244,7 @@ mod tests {
 
     fn packed(path: &Path) -> io::Result<PackedFiles> {
         let mut packer = Packer::new();
-        packer.add(path, Path::new("0"))?;
+        packer.add(path, Path::new("0"), &LiveFiles::default())?;
         packer.finish()
     }
 
@@ -239,11 +276,36 @@ mod tests {
         fs::write(&first, "1").unwrap();
         fs::write(&second, "2").unwrap();
         let mut both = Packer::new();
-        both.add(&first, Path::new("0")).unwrap();
-        both.add(&second, Path::new("1")).unwrap();
+        both.add(&first, Path::new("0"), &LiveFiles::default()).unwrap();
+        both.add(&second, Path::new("1"), &LiveFiles::default()).unwrap();
         let parts = both.finish().unwrap().parts;
         assert_ne!(parts[0], parts[1]);
         assert_eq!(parts[1..], packed(&second).unwrap().parts);
+    }
+
+    #[test]
+    fn key_of_the_backups_is_never_sent() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("tls.key"), "0123456789abcdef0123456789abcdef").unwrap();
+        let without = packed(dir.path()).unwrap().digest;
+        let key = dir.path().join("prod.key");
+        fs::write(&key, crate::commands::protect::key::SAMPLE).unwrap();
+        assert_eq!(packed(dir.path()).unwrap().digest, without);
+        assert!(packed(&key).is_err() && packed(&dir.path().join("tls.key")).is_ok());
+    }
+
+    #[test]
+    fn fingerprint_follows_contents_but_neither_modes_nor_placeholders() {
+        let dir = tempfile::tempdir().unwrap();
+        let (file, fingerprint) = (dir.path().join("a"), || packed(dir.path()).unwrap().fingerprint);
+        fs::write(dir.path().join(".gitkeep"), "").unwrap();
+        assert_eq!(fingerprint(), None);
+        fs::write(&file, "1").unwrap();
+        let first = fingerprint();
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o660)).unwrap();
+        assert_eq!(fingerprint(), first);
+        fs::write(&file, "2").unwrap();
+        assert!(first.is_some() && fingerprint() != first);
     }
 
     #[test]

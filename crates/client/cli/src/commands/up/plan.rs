@@ -7,7 +7,7 @@ use skep_compose::Stack;
 use skep_options::protect;
 use skep_own_api::plan::{ObjectAction, ObjectChange, PlanView, PlannedChange, PlannedService};
 
-use super::{send, text};
+use super::{send, sources, text};
 use crate::commands::stack::compare::{SpecDifference, changes};
 use crate::commands::stack::plan::IMAGE;
 use crate::output::human::ellipsis;
@@ -144,12 +144,14 @@ fn fields(changes: &[SpecDifference]) -> BTreeSet<String> {
         (Some((_, IMAGE)), _) => "image".to_owned(),
         (Some((_, protect::ADDED)), _) => "protection".to_owned(),
         (Some((_, send::DIGEST | send::SOURCES)), _) => "files".to_owned(),
+        (Some((_, sources::ARGUMENTS)), _) => "build arguments".to_owned(),
         (Some((_, skep_types::stack::STOPPED_LABEL)), _) => "starts again".to_owned(),
         (Some((_, label)), _) => format!("label {}{label}", if change.new.is_none() { "-" } else { "" }),
         (None, Some(variable)) => format!("env {variable}"),
         (None, None) => words(change.path.rsplit('.').next().unwrap_or_default()),
     };
-    changes.iter().map(name).collect()
+    let is_first_note = |change: &SpecDifference| change.path.ends_with(sources::ARGUMENTS) && change.old.is_none();
+    changes.iter().filter(|change| !is_first_note(change)).map(name).collect()
 }
 
 /// Turns the name of a field into words: `start period`.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::stream::{StreamExt, iter};
 use serde_json::{Value, json};
-use skep_compose::{Project, ServiceBuild, Stack};
+use skep_compose::{PREVIEW_FILE, Project, ServiceBuild, Stack};
 use skep_options::USERNS;
 use skep_own_api::volumes::{NodeVolume, RemainingVolumes};
 use skep_types::host_access::CONFINED_LABEL;
@@ -25,8 +25,8 @@ use crate::options::filter;
 use crate::output::warn;
 use crate::response::typed;
 
-/// Compose file with changes for previews, beside the main file.
-const FILE: &str = "compose.preview.yaml";
+/// Variable of the Compose files with the name of the preview.
+pub(super) const VARIABLE: &str = "SKEP_PREVIEW";
 /// Lifetime without `--for`.
 const DEFAULT_LIFETIME: Duration = Duration::from_secs(3 * 24 * 3600);
 /// Max lifetime, which the managers check, too.
@@ -46,7 +46,7 @@ pub(super) struct PreviewRequest {
     /// Name of the preview, and start of its host names.
     pub(super) name: String,
     lifetime: Duration,
-    with_external: bool,
+    pub(super) with_external: bool,
 }
 
 /// Reads a duration that may be in days, such as `3d`.
@@ -99,6 +99,15 @@ impl PreviewRequest {
         Ok(project.make_preview(main, &self.stack(main), &self.name, self.with_external)?)
     }
 
+    /// Returns the objects that the preview shares with the main stack. Fails with their remedies unless the user permits that.
+    pub(super) fn permit(&self, shared: Vec<(String, String)>) -> Result<Vec<String>, Failure> {
+        if self.with_external || shared.is_empty() {
+            return Ok(shared.into_iter().map(|(object, _)| object).collect());
+        }
+        let line = |(object, remedy)| format!("a preview must not use {object}: {remedy}, or use --with-external");
+        Err(Failure::new(shared.into_iter().map(line).collect::<Vec<_>>().join("\n")))
+    }
+
     /// Lets the managers refuse each setting that reaches a node.
     pub(super) fn confine(&self, stack: &mut Stack) {
         if !self.with_external {
@@ -137,7 +146,7 @@ pub(super) fn convert(project: &Project, name: &str, directory: &Path, builds: &
 /// Adds the file with the changes for previews, if there is one beside the first file.
 pub(super) fn add_file(files: &mut Vec<String>, exists: impl Fn(&Path) -> bool) {
     let Some(first) = files.first().filter(|first| *first != "-") else { return };
-    let path = Path::new(first).with_file_name(FILE);
+    let path = Path::new(first).with_file_name(PREVIEW_FILE);
     let is_new = !files.iter().any(|file| Path::new(file) == path);
     if is_new && exists(&path) {
         files.push(path.display().to_string());

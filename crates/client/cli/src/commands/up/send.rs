@@ -11,6 +11,7 @@ use skep_types::stack::{FILL_PREFIX, FILL_ROOT};
 
 use super::mounts::{MountNeeds, ProjectVolume, mounts, mounts_mut};
 use super::pack::{PackedFiles, Packer};
+use super::production::LiveFiles;
 use super::start::DeployedServices;
 use super::{paths, text};
 use crate::app::{App, Failure};
@@ -24,6 +25,10 @@ pub(super) const DIGEST: &str = "com.skep.up.files";
 /// Label of a service with the name and a digest of each sent path, as JSON: `[["./nginx.conf","1fcc7e0865e7"]]`. The subpath of a mount
 /// is the position in this list. The web page names the changed files with it.
 pub(super) const SOURCES: &str = "com.skep.up.sources";
+/// Start of the labels of a service with the fingerprint of a directory, as a deploy has last seen it. The name of its volume follows.
+const SEEN: &str = "com.skep.up.seen.";
+/// Stands for the fingerprint of a directory that is too large, or cannot be read.
+const UNKNOWN: &str = "unknown";
 /// Time for the managers to learn of a new volume. Nodes report their volumes at least every 20 s.
 const REPORT_LIMIT: Duration = Duration::from_secs(60);
 /// Interval at which the managers are asked again.
@@ -36,6 +41,8 @@ pub(super) struct Uploads {
     images: Vec<(String, Arc<PackedFiles>)>,
     /// New volumes, each with its files.
     volumes: Vec<(String, PackedFiles)>,
+    /// Questions about files that stay on this computer, each with the name of a service.
+    pub(super) questions: Vec<(String, String)>,
 }
 
 /// True if the daemon has the same directory as this computer.
@@ -55,14 +62,21 @@ impl Uploads {
         stack: &mut Stack,
         needs: &MountNeeds,
         deployed: &DeployedServices,
+        live: &LiveFiles,
+        is_preview: bool,
     ) -> Result<Self, Failure> {
         let mut uploads = Self::default();
         // Services often share their mounts through an anchor.
         let mut by_paths: BTreeMap<&[PathBuf], Arc<PackedFiles>> = BTreeMap::new();
         for service in &mut stack.services {
+            // Only a computer that has files in the directory can say more.
+            let labels = deployed.spec(&service.name).and_then(|spec| spec["Labels"].as_object());
+            for (label, value) in labels.into_iter().flatten().filter(|(label, _)| label.starts_with(SEEN)) {
+                service.body["Labels"][label] = value.clone();
+            }
             let Some(paths) = needs.sent.get(&service.name) else { continue };
             let packed =
-                by_paths.get(&paths[..]).cloned().map_or_else(|| pack_paths(paths).map(Arc::new), Ok).map_err(|e| {
+                by_paths.get(&paths[..]).cloned().map_or_else(|| pack_paths(paths, live).map(Arc::new), Ok).map_err(|e| {
                     let remedy = "correct the path, or copy the files into the image";
                     Failure::new(format!(
                         "{}: service {}: send {e}: {remedy}. Nothing was changed",
@@ -86,10 +100,32 @@ impl Uploads {
             }
         }
         for (name, volume) in &needs.volumes {
-            if !paths::volume_nodes(app, name).await?.is_empty() && !is_unfinished(app.client().await?, name).await? {
+            let packed = pack_volume(volume, live);
+            let fingerprint = match &packed {
+                Ok(packed) => packed.as_ref().and_then(|packed| packed.fingerprint.clone()),
+                Err(_) => Some(UNKNOWN.to_owned()),
+            };
+            let name = &match &fingerprint {
+                // The data of a preview can start again, so it always gets the files of its branch.
+                Some(fingerprint) if is_preview => rename(stack, name, format!("{name}-{fingerprint}")),
+                _ => name.clone(),
+            };
+            let exists = !paths::volume_nodes(app, name).await?.is_empty() && !is_unfinished(app.client().await?, name).await?;
+            if let Some(fingerprint) = fingerprint.filter(|_| !is_preview) {
+                let label = format!("{SEEN}{name}");
+                let has_seen = |spec: &Value| spec["Labels"][&label] == fingerprint.as_str();
+                let is_known = !exists || deployed.names().filter_map(|name| deployed.spec(name)).any(has_seen);
+                for service in
+                    stack.services.iter_mut().filter(|one| mounts(&one.body).any(|mount| text(&mount["Source"]) == name))
+                {
+                    service.body["Labels"][&label] = json!(fingerprint);
+                    uploads.questions.extend((!is_known).then(|| (service.name.clone(), unsent(&volume.shown, name))));
+                }
+            }
+            if exists {
                 continue;
             }
-            let packed = pack_volume(volume).map_err(|e| {
+            let packed = packed.map_err(|e| {
                 let remedy = "run skep up on a node that has the directory, or use a named volume";
                 Failure::new(format!("fill the volume {name}: {e}: {remedy}. Nothing was changed"))
             })?;
@@ -129,7 +165,22 @@ impl Uploads {
     }
 }
 
-fn is_sent(mount: &Value) -> bool {
+fn unsent(directory: &str, volume: &str) -> String {
+    format!(
+        "{directory} may have changes that its volume {volume} lacks, and a deploy does not overwrite files that tasks can write. If they \
+         only read them, give the mounts :ro, and each deploy sends them. Otherwise, copy the changes with skep service cp"
+    )
+}
+
+/// Gives a volume another name in all mounts, and returns it.
+fn rename(stack: &mut Stack, old: &str, new: String) -> String {
+    for mount in stack.services.iter_mut().flat_map(|one| mounts_mut(&mut one.body)).filter(|mount| mount["Source"] == old) {
+        mount["Source"] = json!(new);
+    }
+    new
+}
+
+pub(super) fn is_sent(mount: &Value) -> bool {
     mount["Type"] == "image" && text(&mount["Source"]).starts_with("sha256:")
 }
 
@@ -145,27 +196,29 @@ fn tag(owner: &str) -> String {
     format!("skep-files:{owner}")
 }
 
-fn pack_paths(paths: &[PathBuf]) -> std::io::Result<PackedFiles> {
+fn pack_paths(paths: &[PathBuf], live: &LiveFiles) -> std::io::Result<PackedFiles> {
     let mut packer = Packer::new();
     for (number, path) in paths.iter().enumerate() {
-        packer.add(path, Path::new(&number.to_string()))?;
+        packer.add(path, Path::new(&number.to_string()), live)?;
     }
     packer.finish()
 }
 
 /// Returns `None` if the volume can start empty, on any node.
-fn pack_volume(volume: &ProjectVolume) -> std::io::Result<Option<PackedFiles>> {
+fn pack_volume(volume: &ProjectVolume, live: &LiveFiles) -> std::io::Result<Option<PackedFiles>> {
     let (root, mut packer) = (Path::new(FILL_ROOT), Packer::new());
     if volume.directory.try_exists()? {
-        packer.add(&volume.directory, root)?;
+        packer.add(&volume.directory, root, live)?;
     } else if volume.parts.is_empty() {
         return Ok(None);
     }
-    for part in volume.parts.iter().filter(|part| !volume.directory.join(part).exists()) {
+    let is_packed = |part: &Path| volume.directory.join(part).canonicalize().is_ok_and(|path| !live.contains(&path));
+    for part in volume.parts.iter().filter(|part| !is_packed(part)) {
         packer.add_directory(&root.join(part))?;
     }
-    let is_empty = volume.parts.is_empty() && std::fs::read_dir(&volume.directory)?.next().is_none();
-    if is_empty { Ok(None) } else { packer.finish().map(Some) }
+    let packed = packer.finish()?;
+    // The first entry is the directory itself.
+    Ok((!volume.parts.is_empty() || packed.entries > 1).then_some(packed))
 }
 
 async fn load(app: &App, tag: &str, packed: &PackedFiles) -> Result<(), Failure> {

@@ -3,16 +3,56 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use skep_compose::ServiceBuild;
+use sha2::{Digest as _, Sha256};
+use skep_compose::{ServiceBuild, Stack};
 use skep_units::date::parse;
 
+use super::start::DeployedServices;
 use crate::app::{App, Failure};
 use crate::client::ClientError;
 use crate::commands::image::pull;
+use crate::commands::stack::request::Lookups;
 use crate::platform;
 
 /// Max files to look at. Beyond it, the image counts as outdated, which costs one needless build.
 const MAX_FILES: usize = 50_000;
+
+/// Label of a service with a digest of the arguments and the target of its build.
+pub(super) const ARGUMENTS: &str = "com.skep.up.build";
+/// Bytes of that digest.
+const DIGEST_BYTES: usize = 6;
+
+/// Notes the arguments of builds in their services, so that a dry run finds changed ones. Without a build, the services keep their note.
+pub(super) fn add_labels(
+    stack: &mut Stack,
+    builds: &[ServiceBuild],
+    deployed: &DeployedServices,
+    lookups: &Lookups,
+    is_building: bool,
+) {
+    for service in &mut stack.services {
+        let Some(build) = builds.iter().find(|build| build.service == service.key) else { continue };
+        let old = deployed.spec(&service.name);
+        let noted = old.and_then(|spec| spec["Labels"][ARGUMENTS].as_str());
+        // A service without the label stays up to date. It gets the label with its next image.
+        let is_same =
+            old.is_some_and(|spec| spec["TaskTemplate"]["ContainerSpec"]["Image"] == lookups.image_of(service).as_str());
+        if is_building && (noted.is_some() || !is_same) {
+            service.body["Labels"][ARGUMENTS] = arguments(build).into();
+        } else if let Some(noted) = noted {
+            service.body["Labels"][ARGUMENTS] = noted.into();
+        }
+    }
+}
+
+/// Other options have paths, which differ between checkouts.
+fn arguments(build: &ServiceBuild) -> String {
+    let mut digest = Sha256::new();
+    for pair in build.options.windows(2).filter(|pair| matches!(pair[0].as_str(), "--build-arg" | "--target")) {
+        digest.update(format!("{}\0{}\0", pair[0], pair[1]));
+    }
+    hex::encode(&digest.finalize()[..DIGEST_BYTES])
+}
 
 /// Returns the ID of an image. `None` if the daemon does not have it.
 pub(super) async fn image_id(app: &App, image: &str) -> Result<Option<String>, Failure> {

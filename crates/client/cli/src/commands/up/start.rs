@@ -107,6 +107,16 @@ impl DeployedServices {
         self.find(name)?.tasks.iter().find(|task| state_of(task) == "running").map(|task| text(&task["ID"]).to_owned())
     }
 
+    /// Returns the services and paths in containers that have read-only copies of the project's files.
+    pub(super) fn copies(&self) -> BTreeSet<(String, String)> {
+        let mut all = BTreeSet::new();
+        for one in &self.0 {
+            let sent = mounts(&one.service["Spec"]).filter(|mount| super::send::is_sent(mount));
+            all.extend(sent.map(|mount| (one.name().to_owned(), text(&mount["Target"]).to_owned())));
+        }
+        all
+    }
+
     /// Returns the sources of bind mounts, except for those of services that their nodes have only rejected. The value is true if
     /// the nodes create the path.
     pub(super) fn binds_in_use(&self) -> BTreeMap<String, bool> {

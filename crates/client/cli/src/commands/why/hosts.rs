@@ -1,6 +1,7 @@
 //! The parts of `why` that only a host knows: the results of health checks, and its own state while the swarm has no leader.
 
 use serde_json::Value;
+use skep_types::mask::{HIDDEN, Mask};
 use skep_units::text::{brief, printable};
 
 use super::{NODE_LIMIT, list, text};
@@ -20,7 +21,19 @@ pub(super) async fn failed_probe(app: &App, tasks: &[Value]) -> Option<String> {
     let probe = container["State"]["Health"]["Log"].as_array()?.last().filter(|probe| probe["ExitCode"] != 0)?;
     let name = text(&container["Name"]).trim_start_matches('/').trim_end_matches(text(&task["ID"])).trim_end_matches('.');
     let output = Some(text(&probe["Output"]).trim()).filter(|output| !output.is_empty()).unwrap_or("no output");
-    Some(format!("The latest health check of {name} failed with code {}: {}\n", probe["ExitCode"], brief(output, MAX_OUTPUT)))
+    // Only the agent has the contents of secrets. It reports the output without them when the task has failed.
+    let has_secrets = task["Spec"]["ContainerSpec"]["Secrets"][0].is_object();
+    let output = if has_secrets { HIDDEN.to_owned() } else { brief(&mask(&container["Config"]).apply(output), MAX_OUTPUT) };
+    Some(format!("The latest health check of {name} failed with code {}: {output}\n", probe["ExitCode"]))
+}
+
+/// Returns the values that the health check of a container may repeat.
+fn mask(config: &Value) -> Mask {
+    let words = |list: &Value| serde_json::from_value::<Vec<String>>(list.clone()).unwrap_or_default();
+    let mut mask = Mask::default();
+    mask.add_variables(&words(&config["Env"]));
+    mask.add_command(&words(&config["Healthcheck"]["Test"]).join(" "));
+    mask
 }
 
 /// Prints what a manager knows while the swarm has no leader. Prints nothing on other hosts, or if there is one.

@@ -13,7 +13,7 @@ impl World {
 
     /// Returns the texts of alerts about certificates.
     fn alerts(&self) -> Vec<String> {
-        let problems = crate::alerts::problems(&self.store, &BTreeMap::new(), self.now);
+        let problems = crate::alerts::problems(&self.store, &Default::default(), self.now);
         problems.into_iter().map(|problem| problem.text).filter(|text| text.contains("certificate")).collect()
     }
 }

@@ -149,6 +149,34 @@ fn only_services_without_files_or_ports_of_their_node_start_first() {
 }
 
 #[test]
+fn server_with_files_starts_first_if_its_replicas_share_them() {
+    let cause = |replicas, volume: &str, is_server: bool| {
+        let mut web = service("web", &[volume]);
+        web.spec.mode = ServiceMode::Replicated { replicas };
+        web.spec.endpoint.ports.extend(is_server.then(|| port(PublishMode::Ingress, None)));
+        deploy(&swarm(), goal(vec![web], &[])).services[0].interruption
+    };
+    assert_eq!(cause(2, "uploads", true), None);
+    for cause in [cause(1, "uploads", true), cause(2, "uploads", false), cause(2, "own-{{.Task.Slot}}", true)] {
+        assert_eq!(cause, Some(Interruption::WritesFiles));
+    }
+}
+
+#[test]
+fn requested_overlap_is_marked_and_restarts_no_other_service() {
+    let follower = StackService { restarts_with: vec!["beat".to_owned()], ..service("follower", &[]) };
+    let mut store = swarm();
+    let first = deploy(&store, goal(vec![service("beat", &[]), follower.clone()], &[]));
+    carry_out(&mut store, &first);
+    let mut beat = StackService { given: [GivenSetting::Order].into(), ..service("beat", &[]) };
+    beat.spec.update.get_or_insert_default().order = UpdateOrder::StartFirst;
+    let second = deploy(&store, goal(vec![beat, follower], &[]));
+    let is_marked = |plan: &StackPlan| plan.services[0].spec.labels.contains_key(skep_types::stack::START_FIRST_LABEL);
+    assert_eq!([&first, &second].map(is_marked), [false, true]);
+    assert_eq!(actions(&second), [ServiceAction::Update, ServiceAction::Keep]);
+}
+
+#[test]
 fn start_period_of_the_files_stays() {
     let period = |given: &[GivenSetting]| {
         let mut db = StackService { given: given.iter().copied().collect(), ..service("db", &["pg"]) };
@@ -206,5 +234,32 @@ proptest! {
             let again = deploy(&store, goal(services, &[]));
             prop_assert!(!again.has_services() && again.services.len() == shapes.len(), "{again:?}");
         }
+    }
+}
+
+#[test]
+fn port_that_opens_a_database_or_a_guarded_site_is_a_question_once() {
+    let publishing = |target, host_ip| {
+        let mut web = service("web", &[]);
+        web.spec.labels.insert(skep_options::hosts::HOST.to_owned(), "a.test".to_owned());
+        web.spec.labels.insert(skep_options::hosts::PORT.to_owned(), "80".to_owned());
+        web.spec.labels.insert(skep_options::hosts::ALLOW.to_owned(), "192.0.2.0/24".to_owned());
+        web.spec.endpoint.ports.push(PortConfig { target, published: 8000, ..port(PublishMode::Host, host_ip) });
+        goal(vec![web], &[])
+    };
+    for (target, question) in
+        [(5432, Question::OpenDatabase(5432)), (80, Question::Bypass { host: "a.test/".to_owned(), port: 80 })]
+    {
+        let mut store = swarm();
+        let asked = [("web".to_owned(), question)];
+        assert_eq!(deploy(&store, publishing(target, None)).questions, asked);
+        assert_eq!(deploy(&store, publishing(81, None)).questions, []);
+        let private = deploy(&store, publishing(target, Some([127, 0, 0, 1])));
+        assert_eq!(private.questions, []);
+        carry_out(&mut store, &private);
+        let opened = deploy(&store, publishing(target, None));
+        assert_eq!(opened.questions, asked);
+        carry_out(&mut store, &opened);
+        assert_eq!(deploy(&store, publishing(target, None)).questions, []);
     }
 }

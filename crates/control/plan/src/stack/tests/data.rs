@@ -128,9 +128,23 @@ fn other_directory_is_used_only_with_consent() {
     }
     let release = deploy(&store, project("/next", Ok(None)));
     assert!(!release.has_objects() && !release.has_services(), "{release:?}");
-    assert!(matches!(&release.notices[..], [(_, Notice::DirectoryUnused { used: Some(used), .. })] if used == PATH));
+    assert!(matches!(&release.questions[..], [(_, Question::EarlierDirectory { used, .. })] if used == PATH));
     let moved = deploy(&store, project("/next", Ok(Some(id(7)))));
     assert_eq!((&*moved.directories[0].path, moved.has_services(), moved.questions), ("/next/data", false, vec![]));
+}
+
+#[test]
+fn directory_without_a_record_is_adopted_unless_its_volume_has_moved_on() {
+    for (generation, adopted) in [(0, 1), (2, 0)] {
+        let mut store = deployed(false);
+        edit_manager(&mut store, |node| node.volumes.clear());
+        let mut other = Node::clone(store.node(NodeId(2)).unwrap());
+        let files = Some(VolumeFiles { stamp: Stamp { origin: OriginId(1), generation }, installed: None });
+        let report = other.description.volumes.get_or_insert_default();
+        report.by_name.insert("shop_data".to_owned(), NodeVolume { files, ..NodeVolume::default() });
+        write(&mut store, Op::PutNode(Box::new(other)));
+        assert_eq!(deploy(&store, project("/shop", Ok(Some(id(7))))).directories.len(), adopted, "{generation}");
+    }
 }
 
 #[test]

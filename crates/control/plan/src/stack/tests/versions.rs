@@ -66,6 +66,10 @@ fn failed_deploy_of_the_managers_is_one_version_with_the_specs_that_it_tried() {
     assert_eq!([failed.changes[0].is_reverted, failed.changes[1].is_reverted], [false, true]);
     assert_eq!(failed.changes[1].spec, managed[1].spec);
     assert_eq!(Vec::from_iter(images(&stack, 2).into_values()), ["unknown", "2", "1"]);
+
+    let forward = StackChange { time: Time(300 * SECOND), ..managed[1].clone() };
+    let stack = of([&[change(1, "web", Created)], &managed[..], &[forward]].concat());
+    assert_eq!(images(&stack, 2)["web"], "100", "the previous version did not run");
 }
 
 #[test]

@@ -16,7 +16,7 @@ use skep_types::{NodeId, Time};
 
 use super::NodeFinder;
 use super::users::{local_volumes, path_of};
-use crate::volume::{has_files, is_missing, record_at, users};
+use crate::volume::{generation, has_files, is_missing, record_at, users};
 
 /// Returns the operations after which the tables are as if a node had adopted a directory. For forecasts.
 #[must_use]
@@ -112,13 +112,16 @@ impl<'a> NodeFinder<'a> {
         let store = self.store;
         let manager = self.facts.manager;
         let Some(record) = store.volume(volume) else {
-            // An earlier deploy was interrupted.
-            let adopted = self.directories_of(volume).find(|(node, _)| node.state == NodeState::Ready);
+            // An earlier deploy was interrupted, or the tables were restored from before it. The volume may have moved since.
+            let with_files = store.nodes_with_volume(volume).filter(|(_, found)| has_files(found));
+            let restored = with_files.max_by_key(|(_, found)| generation(found));
+            let newest = restored.map_or(0, |(_, found)| generation(&found));
+            let is_current = |node: &Node| node.volume(volume).is_some_and(|found| generation(&found) >= newest);
+            let adopted = self.directories_of(volume).find(|(node, _)| node.state == NodeState::Ready && is_current(node));
             let again = adopted.map(|(node, _)| self.planned(volume, node.id, path));
-            let restored = store.nodes_with_volume(volume).find(|(_, found)| has_files(found));
             if let (None, Some((node, _))) = (&again, restored) {
                 let node = self.hostname(node.id);
-                let notice = Notice::DirectoryUnused { path: path.to_owned(), volume: volume.to_owned(), node, used: None };
+                let notice = Notice::DirectoryUnused { path: path.to_owned(), volume: volume.to_owned(), node };
                 self.plan.notices.push((service.to_owned(), notice));
             }
             return self.plan.directories.extend(again);
@@ -150,11 +153,14 @@ impl<'a> NodeFinder<'a> {
                 }
                 true
             }
-            _ => {
-                let path = path.to_owned();
-                let volume = volume.to_owned();
+            (Some(own), _) => {
                 let node = self.hostname(record.holder);
-                let notice = Notice::DirectoryUnused { path, volume, node, used: own.map(|own| own.path.clone()) };
+                let question = Question::EarlierDirectory { path: path.to_owned(), used: own.path.clone(), node };
+                return self.plan.questions.push((service.to_owned(), question));
+            }
+            (None, _) => {
+                let node = self.hostname(record.holder);
+                let notice = Notice::DirectoryUnused { path: path.to_owned(), volume: volume.to_owned(), node };
                 return self.plan.notices.push((service.to_owned(), notice));
             }
         };

@@ -58,8 +58,9 @@ fn deploys_behind_the_own_proxy_lose_no_request_and_errors_are_taken_back() {
     shop.up(&file("v4", 200, 500, "1s"), "").fails("port 8080 of shop_proxy gave status 200 before the deploy, and status 500");
     await_version(&shop, "v2");
     let _ = shop.up(&file("v5", 500, 500, "1s, failure_action: continue"), "").ok();
-    // An application that was broken before cannot fail a deploy.
-    let _ = shop.up(&file("v6", 500, 500, "1s"), "").ok();
+    // An application that was broken before is not taken back, but it is no success either.
+    shop.up(&file("v6", 500, 500, "1s"), "").fails("shop_proxy is deployed, but http://");
+    assert_eq!(shop.inside("shop_app", "echo $VERSION").ok(), "v6");
 }
 
 #[test]
@@ -80,6 +81,41 @@ fn new_task_serves_before_the_monitor_period_ends_and_the_old_one_returns_after_
     });
     await_version(&shop, "v1");
     assert_eq!(shop.bed.running("manager", "shop_app"), old);
+}
+
+#[test]
+fn bad_version_with_files_ends_before_its_health_check_and_a_worker_never_runs_twice() {
+    needs!();
+    let shop = Project::on(1);
+    shop.write("www/cgi-bin/index.cgi", PAGE);
+    std::fs::set_permissions(shop.directory.join("www/cgi-bin/index.cgi"), PermissionsExt::from_mode(0o755)).expect("changed");
+    let file = |status: u16| {
+        format!(
+            "services:
+  app:
+    <<: *idle
+    command: httpd -f -h /www
+    volumes: ['./www:/www:ro', 'uploads:/uploads']
+    environment: {{VERSION: v{status}, PROBES: {status}, VISITORS: {status}}}
+    healthcheck: {{test: 'wget -qO- http://127.0.0.1/', interval: 200ms}}
+    ports: ['8080:80']
+  beat: {{<<: *idle, environment: {{V: {status}}}, healthcheck: {{test: 'true', interval: 2s}}}}
+volumes: {{uploads: }}"
+        )
+    };
+    let _ = shop.up(&file(200), "").ok();
+    let name = shop.inside("shop_app", "hostname").ok();
+    std::thread::scope(|scope| {
+        let deploy = scope.spawn(|| shop.up(&file(500), ""));
+        while !deploy.is_finished() {
+            let workers = shop.skep("ps -q -f name=shop_beat").ok();
+            assert!(workers.lines().count() <= 1, "{workers}");
+            std::thread::sleep(Duration::from_millis(100));
+        }
+        deploy.join().expect("ended").fails("port 80 gives status 500");
+    });
+    await_version(&shop, "v200");
+    assert_eq!(shop.inside("shop_app", "hostname").ok(), name);
 }
 
 #[test]

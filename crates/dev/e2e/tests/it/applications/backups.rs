@@ -10,10 +10,14 @@ const DATABASE: &str = "services: {db: {<<: *idle, volumes: ['data:/d']}}\nvolum
 
 impl Project {
     pub(super) fn protect(&self) -> String {
+        self.protect_with("--key skep-recovery.key").ok()
+    }
+
+    fn protect_with(&self, options: &str) -> Run {
         let target = self.bed.scratch().join("target");
         std::fs::create_dir_all(&target).expect("a directory");
         std::fs::create_dir_all(&self.directory).expect("a directory");
-        self.skep(&format!("protect --to {}", target.display())).ok()
+        self.skep(&format!("protect --to {} {options}", target.display()))
     }
 
     pub(super) fn await_why(&self, text: &str) {
@@ -218,7 +222,13 @@ fn second_swarm_is_offered_the_backups_and_deletes_none() {
 fn swarm_has_target_key_and_zone_for_all_services() {
     needs!();
     let shop = Project::on(2);
-    let _ = shop.protect();
+    let temporary = "AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=b AWS_SESSION_TOKEN=c skep protect --to s3://b";
+    shop.bed.sh("manager", &format!("{temporary} --endpoint http://127.0.0.1:1")).fails("the access keys are temporary");
+    let stored = shop.bed.scratch().join("config/skep");
+    assert!(shop.protect_with("").ok().starts_with(&format!("Wrote {}/", stored.display())));
+    assert!(!shop.directory.join("skep-recovery.key").exists());
+    // The swarm has a key now.
+    let _ = shop.bed.sh("manager", "skep swarm backup state && ! grep -q 'PRIVATE KEY' state").ok();
     shop.skep("protect --zone Europe/Berlim").fails("did you mean Europe/Berlin?");
     assert!(shop.skep("protect --zone Asia/Tokyo").ok().contains("03:00 Asia/Tokyo"));
     let _ = shop.skep("service create --name lone --mount src=lone,dst=/d -l skep.backup=@daily busybox:1.28 sleep 9999").ok();
@@ -237,8 +247,19 @@ fn swarm_has_target_key_and_zone_for_all_services() {
     std::fs::remove_dir_all(target.join("skep.swarm")).expect("deleted");
     // The settings have whole seconds.
     let _ = shop.bed.sh("manager", "sleep 1").ok();
-    let _ = shop.protect();
+    let _ = shop.protect_with("").ok();
     assert!(target.join("skep.swarm").exists());
+
+    // The file server is not mounted. Only a user who names the target again, and agrees, starts again.
+    let _ = shop.skep("volume backup shop_data").ok();
+    std::fs::rename(&target, target.with_extension("away")).and_then(|()| std::fs::create_dir(&target)).expect("replaced");
+    let _ = shop.skep("protect").ok();
+    shop.skep("volume backup shop_data").fails("the target has lost the backups of");
+    shop.protect_with("").fails("has lost the backups of this swarm");
+    assert!(target.read_dir().expect("listed").next().is_none());
+    let _ = shop.bed.sh("manager", "sleep 1").ok();
+    let _ = shop.protect_with("--yes").ok();
+    let _ = shop.skep("volume backup shop_data").ok();
 
     let _ = shop.skep("protect --off --yes").ok();
     let _ = shop.skep("volume backup shop_data").ok();

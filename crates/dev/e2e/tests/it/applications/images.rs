@@ -85,6 +85,48 @@ fn image_that_its_registry_refuses_is_reported_and_still_moves() {
 }
 
 #[test]
+fn moved_tag_is_named_and_only_deployed_on_request() {
+    needs!();
+    let bed = Testbed::bare_with(1, |place| vec!["--insecure-registry".to_owned(), format!("{}:5000", place.machine())]);
+    bed.form(1);
+    let address = format!("{}:5000", bed.playground.place.machine());
+    let data = bed.playground.place.data.join("registry");
+    let Some(_registry) = Registry::start(&data, address.parse().expect("an address")) else {
+        return skep_testkit::skip("needs docker-registry");
+    };
+    let shop = Project::of(bed);
+    let publish = |version: &str| {
+        shop.write("app/Dockerfile", &format!("FROM busybox:1.28\nENV VERSION={version}\nVOLUME /of-{version}\n"));
+        let id = shop.skep(&format!("build -q -t {address}/db app")).ok();
+        for line in [format!("push {address}/db"), format!("image rm {id}")] {
+            let _ = shop.skep(&line).ok();
+        }
+    };
+    let service =
+        format!("{{image: '{address}/db', command: sleep 9999, stop_signal: KILL, deploy: {{update_config: {{monitor: 1s}}}}");
+    let file = |more: &str| format!("services: {{db: {service}, volumes: ['data:/d']}}, {more}}}\nvolumes: {{data: {{}}}}");
+    let version = |service: &str| shop.inside(service, "echo $VERSION").ok();
+    shop.up(&file(""), "").fails("shop_db: its image cannot be read");
+    publish("1");
+    let _ = shop.up(&file(""), "").ok();
+    let task = shop.bed.running("manager", "shop_db");
+
+    publish("2");
+    let both = file(&format!("added: {service}}}"));
+    assert!(shop.up(&both, "").ok().contains("shop_db keeps its image. The registry has a newer"));
+    assert_eq!((shop.bed.running("manager", "shop_db"), version("shop_added")), (task, "1".to_owned()));
+    let _ = shop.up(&both, "--pull always --yes").ok();
+    assert_eq!(version("shop_db"), "2");
+    let _ = shop.skep("stack rollback --wait --yes shop").ok();
+    let _ = shop.up(&both, "").ok();
+    assert_eq!(version("shop_db"), "1");
+
+    publish("3");
+    let _ = shop.skep("down").ok();
+    shop.up(&file(""), "").fails("shop_db opens the files of shop_data with a new version");
+}
+
+#[test]
 fn earlier_version_returns_without_its_registry_and_its_node() {
     needs!();
     let bed = Testbed::bare_with(2, |place| vec!["--insecure-registry".to_owned(), format!("{}:5000", place.machine())]);
@@ -123,12 +165,12 @@ fn earlier_version_returns_without_its_registry_and_its_node() {
 fn image_that_was_built_again_under_its_name_is_deployed_and_can_be_taken_back() {
     needs!();
     let shop = Project::on(1);
-    let file = "services: {web: {<<: *idle, image: 'mine:1'}}";
+    let file = "services: {web: {<<: *idle, image: 'mine:1'}, other: {<<: *idle, image: 'mine:2', pull_policy: missing}}";
     for version in ["one", "two"] {
         write_version(&shop, version);
-        let _ = shop.skep("build -t mine:1 app").ok();
+        let _ = shop.skep("build -t mine:1 -t mine:2 app").ok();
         let _ = shop.up(file, "").ok();
-        assert_eq!(shop.inside("shop_web", "cat /version").ok(), version);
+        assert_eq!(["shop_web", "shop_other"].map(|service| shop.inside(service, "cat /version").ok()), [version; 2]);
     }
     assert_eq!(shop.up(file, "").ok(), "Stack shop is up to date");
     let _ = shop.skep("stack rollback --wait shop").ok();

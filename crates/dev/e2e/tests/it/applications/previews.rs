@@ -51,7 +51,9 @@ fn branch_of_a_preview_gets_nothing_of_the_pipeline_or_of_production() {
 
     shop.write(".env", "INDIRECT=${DEPLOY_KEY}\nOWN=own");
     shop.write("app.env", "DIRECT=${DEPLOY_KEY}\nDEPLOY_KEY\nFROM_FILE=${OWN}");
+    preview("").fails("a preview must not use the secret password of shop");
     shop.write("token", "test");
+    shop.write("password", "test");
     let _ = preview("").ok();
     let seen = shop.inside("shop-p1_web", "echo $GIVEN $FROM_FILE $DIRECT $INDIRECT $DEPLOY_KEY; cat /token /seen").ok();
     assert_eq!(seen, "given own\ntesttest");
@@ -68,5 +70,39 @@ fn branch_of_a_preview_gets_nothing_of_the_pipeline_or_of_production() {
         shop.write("compose.yaml", &format!("{IDLE}services: {{web: {{<<: *idle, {setting}}}}}"));
         preview("--dry-run").fails(&format!("a preview must not use {refused}"));
         assert_eq!(preview("--dry-run --with-external").code, 2);
+    }
+}
+
+#[test]
+fn preview_from_the_checkout_of_production_gets_none_of_its_data() {
+    needs!();
+    let shop = Project::on(1);
+    let file = "services: {web: {<<: *idle, env_file: .env, volumes: ['./data:/d', './app.db:/app.db']}}";
+    for (name, text) in [(".env", "URL=db://real"), ("data/seed", "first"), ("app.db", "")] {
+        shop.write(name, text);
+    }
+    let git = |line: &str| shop.bed.sh("manager", &format!("cd {} && git {line}", shop.directory.display())).ok();
+    git("init -q && git add data");
+    let _ = shop.up(file, "").ok();
+    let _ = shop.inside("shop_web", "echo customer | tee /d/passport > /app.db").ok();
+    assert_eq!(std::fs::read_to_string(shop.directory.join("app.db")).expect("read"), "customer\n");
+    assert_eq!(shop.skep("up").ok(), "Stack shop is up to date");
+
+    shop.skep("up --preview p1 --yes").fails("a preview must not use the file .env of shop (URL)");
+    shop.write("test.env", "URL=db://${SKEP_PREVIEW}");
+    shop.write("compose.preview.yaml", "services: {web: {env_file: !override test.env}}");
+    shop.skep("up --preview p1 --yes").fails("app.db, to which tasks can write");
+    let build = r#"build: {dockerfile_inline: "FROM busybox:1.28\nCOPY data /d"}"#;
+    shop.write(
+        "compose.preview.yaml",
+        &format!("services: {{web: {{env_file: !override test.env, volumes: !reset [], {build}}}}}"),
+    );
+    shop.skep("up --preview p1 --yes").fails("data/passport, which is no part of its branch");
+    shop.write("compose.preview.yaml", "services: {web: {env_file: !override test.env, volumes: !override ['./data:/d']}}");
+    for seed in ["first", "second"] {
+        shop.write("data/seed", seed);
+        git("add data/seed");
+        let _ = shop.skep("up --preview p1 --yes").ok();
+        assert_eq!(shop.inside("shop-p1_web", "echo $URL $(ls /d) $(cat /d/seed)").ok(), format!("db://p1 seed {seed}"));
     }
 }

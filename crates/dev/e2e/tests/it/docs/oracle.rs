@@ -34,6 +34,13 @@ each() {
     done
     for process in "${started[@]}"; do wait $process || result=1; done
     return $result
+}
+# These projects mount single files without `ro`. No other difference may need a question.
+first_up() {
+    case $PWD in
+        */n8n-main | */supabase-main | */wazuh-main) { skep up 2>&1 || true; } | grep 'cannot write to' && skep up --yes ;;
+        *) skep up ;;
+    esac
 }"#;
 
 fn must(bed: &mut Testbed, host: &str, command: &str) -> String {
@@ -128,7 +135,7 @@ mod long {
             return skip("needs busybox, and the clients that `cargo xtask test` unpacks");
         }
         must(bed, SINGLE, "each docker compose up --detach --build");
-        must(bed, LAPTOP, "each skep up");
+        must(bed, LAPTOP, "each first_up");
         let containers = Container::all(bed);
         assert_eq!(containers.len(), 53);
         let mut names: BTreeMap<&str, String> = BTreeMap::new();

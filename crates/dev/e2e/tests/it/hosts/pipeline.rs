@@ -36,12 +36,13 @@ commit() { git add -A && git commit -q -m change && git push -q -f origin HEAD:$
 page one; commit main
 "#;
 
-/// `pipeline EVENT ACTION` runs the workflow for the pull request 7.
+/// `pipeline EVENT ACTION [fork]` runs the workflow for the pull request 7.
 const PIPELINE: &str = r#"
 export SKEP_SERVER=ssh://root@192.0.2.12 SKEP_KNOWN_HOSTS=$(ssh-keyscan 192.0.2.12) SKEP_URL=file://$program
 export SKEP_SHA256=$(sha256sum < $program | cut -d' ' -f1)
 pipeline() {
-    echo "{\"action\": \"$2\", \"number\": 7, \"ref\": \"refs/heads/main\"}" > $DIR/event
+    printf '{"action": "%s", "number": 7, "ref": "refs/heads/main", "repository": {"full_name": "own/shop"},
+        "pull_request": {"head": {"repo": {"full_name": "%s/shop"}}}}' "$2" "${3:-own}" > $DIR/event
     PATH=$clients/py/bin:$PATH PYTHONPATH=$clients/py act $1 -e $DIR/event -P ubuntu-latest=-self-hosted --no-cache-server \
         --var SKEP_SERVER="$SKEP_SERVER" --var SKEP_KNOWN_HOSTS="$SKEP_KNOWN_HOSTS" --var SKEP_URL="$SKEP_URL" \
         --var SKEP_SHA256="$SKEP_SHA256" -s SKEP_DEPLOY_KEY="$(cat $DIR/deploy-key)" -s SKEP_PREVIEW_KEY="$(cat $DIR/preview-key)" < /dev/null
@@ -60,18 +61,19 @@ fn await_page(bed: &mut Testbed, host: &str, text: &str) {
     });
 }
 
-fn strangers_branch_gets_nothing(w: &mut Testbed) {
-    ok(w, RUNNER, "echo c4nary > $DIR/of-runner; export OF_RUNNER=c4nary");
-    let branch = |change: &str| {
-        format!("git checkout -q --detach main && {{ {change}; }} && commit refs/pull/7/head && git checkout -q main")
-    };
-    let own_files = "page stranger; echo 'touch $DIR/has-run' >> ci/skep; \
-        echo \"services: {web: {environment: [OF_RUNNER], volumes: [$DIR/of-runner:/stolen:ro]}}\" \
-        | tee compose.override.yaml > compose.preview.yaml; echo COMPOSE_PROJECT_NAME=other > .env";
-    ok(w, RUNNER, &branch(own_files));
-    ok(w, RUNNER, "pipeline pull_request_target opened && ! test -e $DIR/has-run");
-    await_page(w, "pr-7.shop.test", "stranger");
-    let seen = ok(w, SERVER, "skep service exec shop-pr-7_web sh -c 'env; cat /stolen /run/secrets/* /data/*; echo end'");
+fn only_own_branches_get_a_preview(w: &mut Testbed) {
+    ok(w, RUNNER, "echo c4nary > $DIR/of-runner");
+    let branch = |change: &str| format!("git checkout -q --detach main && {{ {change}; }} && commit refs/pull/7/head");
+    let stacks = |w: &mut Testbed| ok(w, SERVER, "skep stack ls --format '{{.Name}}'").trim().to_owned();
+    ok(w, RUNNER, &branch("page stranger; sed -i '1a touch $DIR/has-run' ci/skep"));
+    // The result of a workflow without any job differs between the versions of `act`.
+    ok(w, RUNNER, "pipeline pull_request opened fork; ! test -e $DIR/has-run");
+    assert_eq!(stacks(w), "shop");
+
+    ok(w, RUNNER, &branch("page colleague"));
+    ok(w, RUNNER, "pipeline pull_request opened");
+    await_page(w, "pr-7.shop.test", "colleague");
+    let seen = ok(w, SERVER, "skep service exec shop-pr-7_web sh -c 'env; cat /run/secrets/* /data/*; echo end'");
     assert!(seen.contains("test") && !seen.contains("c4nary") && !seen.contains("PRIVATE KEY"), "{seen}");
 
     for (change, cause) in [
@@ -80,10 +82,10 @@ fn strangers_branch_gets_nothing(w: &mut Testbed) {
         ("echo 'COPY --from=shop-web / /stolen' >> web/Dockerfile", "shop-web"),
     ] {
         ok(w, RUNNER, &branch(change));
-        fails(w, RUNNER, "pipeline pull_request_target synchronize", &[cause]);
+        fails(w, RUNNER, "pipeline pull_request synchronize", &[cause]);
     }
-    ok(w, RUNNER, "pipeline pull_request_target closed");
-    assert_eq!(ok(w, SERVER, "skep stack ls --format '{{.Name}}'").trim(), "shop");
+    ok(w, RUNNER, "git checkout -q main && pipeline pull_request closed");
+    assert_eq!(stacks(w), "shop");
 }
 
 mod long {
@@ -129,7 +131,7 @@ mod long {
         fails(w, RUNNER, "echo 'CMD exit 1' >> web/Dockerfile; commit main; pipeline push", &["Job failed"]);
         await_page(w, "shop.test", "two");
         ok(w, RUNNER, "page three; commit main");
-        strangers_branch_gets_nothing(w);
+        only_own_branches_get_a_preview(w);
 
         let variables =
             "SKEP_DEPLOY_KEY=$(cat $DIR/deploy-key) SKEP_PREVIEW_KEY=$(cat $DIR/preview-key) CI_MERGE_REQUEST_IID=8";

@@ -17,7 +17,7 @@ pub(crate) struct Session {
 }
 
 /// A response: status, headers and body.
-pub(crate) struct Answer(u16, String, String);
+pub(crate) struct Answer(pub(crate) u16, String, pub(crate) String);
 
 impl Answer {
     fn of(mut curl: Command) -> Self {

@@ -54,7 +54,7 @@ fn manager_saves_its_state_once_before_it_runs_with_this_version() {
     let restore = |key: &str| {
         host.run(&format!("swarm restore --advertise-addr {} --unlock-key {key} {}", bed.address(HOST), file.display()))
     };
-    restore(&old_key).fails("wrong unlock key");
+    restore(&old_key).fails("wrong key for this backup");
     restore(&new_key).ok();
     assert_eq!(host.run("service ls --quiet").ok(), services);
     host.run("config inspect later").fails("later");

@@ -16,8 +16,8 @@ use crate::swarm::needs;
 const FULL: u64 = 24 << 20;
 
 /// A server that records the bodies of its requests.
-pub(super) struct Inbox {
-    pub(super) address: String,
+pub(crate) struct Inbox {
+    pub(crate) address: String,
     pub(super) bodies: Arc<Mutex<Vec<Value>>>,
 }
 
@@ -38,7 +38,7 @@ fn read(client: &mut TcpStream) -> Option<(String, Value)> {
 
 impl Inbox {
     /// Listens on an address of the test's own network. Requests for other paths than `/secret` are refused.
-    pub(super) fn open(on: Ipv4Addr) -> Self {
+    pub(crate) fn open(on: Ipv4Addr) -> Self {
         let listener = TcpListener::bind((on, 0)).expect("a free port");
         let address = listener.local_addr().expect("an address").to_string();
         let bodies = Arc::new(Mutex::new(Vec::new()));
@@ -58,6 +58,14 @@ impl Inbox {
         Self { address, bodies }
     }
 
+    /// Waits for a message with a text, and returns all messages.
+    pub(crate) fn await_text(&self, text: &str) -> String {
+        wait(text, || {
+            let all = format!("{:?}", self.bodies.lock().expect("no panic"));
+            if all.contains(text) { Ok(all) } else { Err(all) }
+        })
+    }
+
     /// Returns the number of messages about new problems of a kind, and about those that are over.
     fn count(&self, kind: &str) -> (usize, usize) {
         let bodies = self.bodies.lock().expect("no panic");
@@ -73,6 +81,18 @@ impl Inbox {
             that(fits, format!("{:?}", self.bodies.lock().expect("no panic")))
         });
     }
+}
+
+#[test]
+fn manager_without_a_quorum_alerts_alone() {
+    needs!();
+    let bed = Testbed::swarm_with_defaults(2, 2);
+    let inbox = Inbox::open(bed.playground.place.machine());
+    bed.sh("manager", &format!("skep swarm update --alert http://{}/secret --alert-after 1s", inbox.address)).ok();
+    bed.kill_daemon("worker1");
+    inbox.await_text("manager manager reaches only 1 of 2 managers");
+    bed.start_daemon("worker1");
+    inbox.await_text("Over after");
 }
 
 #[test]

@@ -113,7 +113,8 @@ fn files_of_another_computer_reach_the_tasks_and_data_survives_drains() {
     );
     assert_eq!(laptop.skep("volume ls --swarm -q").ok() + &laptop.skep("service ls -q").ok(), "");
 
-    let _ = laptop.skep("up").ok();
+    laptop.skep("up").fails("shop_web cannot write to ./app.conf");
+    let _ = laptop.skep("up --yes").ok();
     for host in HOSTS {
         let container = laptop.bed.d(host, "ps -q --filter name=shop_web").ok();
         let script = "cat /app.conf /etc/site/empty; /etc/site/link; touch /etc/site/new 2>/dev/null || echo read-only";
@@ -136,7 +137,9 @@ fn files_of_another_computer_reach_the_tasks_and_data_survives_drains() {
     laptop.write("app.conf", "second");
     laptop.write("data/seed", "must not arrive");
     laptop.compose(&FILES.replace("db: {", "db: {environment: {A: 1}, "));
-    let _ = laptop.skep("up").ok();
+    laptop.skep("up").fails("./data may have changes that its volume shop_data-");
+    let _ = laptop.skep("up --yes").ok();
+    assert!(laptop.skep("up").ok().contains("Stack shop is up to date"));
     assert_eq!(laptop.inside("report.1", "cat /app.conf").ok(), "second");
     check();
 
@@ -148,7 +151,7 @@ fn files_of_another_computer_reach_the_tasks_and_data_survives_drains() {
         let _ = laptop.skep(&format!("node update --availability active {host}")).ok();
     }
     let _ = laptop.skep("down").ok();
-    let _ = laptop.skep("up").ok();
+    let _ = laptop.skep("up --yes").ok();
     check();
 }
 
@@ -219,6 +222,7 @@ fn migration_gates_the_deploy_and_a_failure_returns_the_whole_stack() {
     let _ = up("one").ok();
     assert_eq!((versions().as_str(), runs("migrating"), runs("once")), ("one one", 1, 1));
     let tasks = laptop.tasks();
+    laptop.skep("up --env-file /dev/null").fails("shop_web: V would lose a value");
     assert!(up("one").ok().contains("Stack shop is up to date"));
     assert_eq!(laptop.tasks(), tasks);
 

@@ -131,7 +131,7 @@ fn service_routes_requests_to_healthy_tasks_only() {
     wait("the task to have failed", || {
         let ps = m(&["service", "ps", "--no-trunc", "--format", "{{.ID}} {{.CurrentState}} {{.Error}}", "web"]).ok();
         let line = ps.lines().find(|l| l.starts_with(&first[0].id)).unwrap_or_default().to_owned();
-        let has_cause = line.contains("health check `test -f /tmp/ok ") && line.contains("failed with `missing`");
+        let has_cause = line.contains("health check `test` failed with `missing`");
         that(line.contains(" Failed ") && has_cause && line.ends_with("dockerexec: unhealthy container\""), ps)
     });
     let second = wait("its replacement", || {

@@ -32,6 +32,20 @@ const WORKERS: [&str; 2] = ["worker1", "worker2"];
 struct Shop(Testbed);
 
 impl Shop {
+    /// Deploys the stack on one of two workers. Returns its directory, too.
+    fn start() -> Option<(Self, PathBuf)> {
+        let busybox = images::busybox()?;
+        let shop = Shop(Testbed::swarm_with_defaults(3, 1));
+        shop.0.load(images::archive(&busybox, "busybox:latest"));
+        let directory = shop.0.scratch().join("shop");
+        std::fs::create_dir_all(&directory)
+            .and_then(|()| std::fs::write(directory.join("compose.yaml"), FILE))
+            .expect("written");
+        WORKERS.iter().for_each(|host| drop(shop.skep(&format!("node update --label-add db=1 {host}")).ok()));
+        let _ = up(&shop.0, &directory, &[]).ok();
+        Some((shop, directory))
+    }
+
     fn skep(&self, line: &str) -> Run {
         self.0.skep("manager", &line.split_whitespace().collect::<Vec<_>>())
     }
@@ -70,14 +84,8 @@ impl Shop {
 #[test]
 fn stack_keeps_its_files_through_down_constraints_and_drains() {
     needs!();
-    let Some(busybox) = images::busybox() else { return skip("no busybox") };
-    let shop = Shop(Testbed::swarm_with_defaults(3, 1));
-    shop.0.load(images::archive(&busybox, "busybox:latest"));
-    let directory = shop.0.scratch().join("shop");
-    std::fs::create_dir_all(&directory).and_then(|()| std::fs::write(directory.join("compose.yaml"), FILE)).expect("written");
+    let Some((shop, directory)) = Shop::start() else { return skip("no busybox") };
     let label = |change: &str, host: &str| shop.skep(&format!("node update --label-{change} {host}"));
-    WORKERS.iter().for_each(|host| drop(label("add db=1", host).ok()));
-    let _ = up(&shop.0, &directory, &[]).ok();
     let [first, second] = shop.runs(1);
 
     // The record outlives the stack, although its node is the busiest one by then.
@@ -117,4 +125,39 @@ fn stack_keeps_its_files_through_down_constraints_and_drains() {
     assert!(!shop.volume(second).exists());
     shop.follow_advice(&reason);
     shop.runs(1);
+}
+
+#[test]
+fn restored_swarm_neither_starts_nor_backs_up_the_files_of_a_former_holder() {
+    needs!();
+    let Some((shop, _)) = Shop::start() else { return skip("no busybox") };
+    let [first, second] = shop.runs(1);
+    let (file, target) = (shop.0.scratch().join("swarm.backup"), shop.0.scratch().join("target"));
+    std::fs::create_dir(&target).expect("created");
+    let _ = shop.0.sh("manager", "seq 40 | tr -d '\\n' | skep secret create key -").ok();
+    let labels = format!(
+        "--label-add skep.backup=@daily --label-add skep.backup.to={} --label-add skep.backup.secret=key",
+        target.display()
+    );
+    let _ = shop.skep(&format!("service update -d {labels} shop_db")).ok();
+    let _ = shop.skep(&format!("swarm backup --key {0}.key {0}", file.display())).ok();
+    // As after a failover, the former holder keeps its files under their name.
+    let _ = shop.skep(&format!("volume use --empty shop_data {second}")).ok();
+    wait("the other worker", || that(shop.runs(1)[0] == second, first));
+
+    // The former holder returns first, so no node reports newer files.
+    shop.0.power_off(second);
+    let _ = shop.skep("swarm leave --force").ok();
+    let _ = shop
+        .skep(&format!("swarm restore --advertise-addr {0} --key {1}.key {1}", shop.0.address("manager"), file.display()))
+        .ok();
+    shop.0.await_text("manager", "skep why shop_db", &format!("skep volume use shop_data {first}"));
+    shop.skep("volume backup shop_data").fails("another node may have newer files");
+    shop.skep("volume move shop_data manager").fails("another node may have newer files");
+
+    shop.0.power_on(second);
+    shop.0.await_text("manager", "skep why shop_db", &format!("skep volume use shop_data {second}"));
+    shop.follow_advice("may have moved since the backup of the swarm");
+    assert_eq!(shop.runs(2)[0], second);
+    assert_eq!(std::fs::read_to_string(shop.volume(first).join("_data/db")).expect("the old files"), "start\n");
 }

@@ -180,9 +180,12 @@ fn backup_restores_swarm_on_new_host() {
     // Any manager can create the backup. The file is readable by its owner only and is never overwritten.
     let (file, damaged) = (bed.scratch().join("backup"), bed.scratch().join("damaged"));
     let path = file.display().to_string();
-    let _ = bed.skep("worker1", &["swarm", "backup", &path]).ok();
+    let key = format!("{path}.key");
+    bed.skep("worker1", &["swarm", "backup", &path]).fails("there is no key to encrypt its secrets");
+    let _ = bed.skep("worker1", &["swarm", "backup", "--key", &key, &path]).ok();
+    assert!(!String::from_utf8_lossy(&std::fs::read(&file).unwrap()).contains("PRIVATE KEY"));
     assert_eq!(std::os::unix::fs::PermissionsExt::mode(&file.metadata().unwrap().permissions()) & 0o777, 0o600);
-    bed.skep("manager", &["swarm", "backup", &path]).fails("File exists");
+    bed.skep("manager", &["swarm", "backup", "--key", &key, &path]).fails("File exists");
     let status = bed.skep("worker1", &["swarm", "status"]).ok();
     assert!(status.contains("2 of 2 managers reachable, 2 needed, 0 more may fail"), "{status}");
     assert_eq!(status.lines().filter(|l| l.contains(":2377 ")).count(), 2, "{status}");
@@ -203,8 +206,9 @@ fn backup_restores_swarm_on_new_host() {
     std::fs::write(&damaged, &bytes).unwrap();
     let restore = |p: &std::path::Path| {
         let own = bed.address("worker2");
-        bed.skep("worker2", &["swarm", "restore", &p.display().to_string(), "--advertise-addr", &own])
+        bed.skep("worker2", &["swarm", "restore", &p.display().to_string(), "--advertise-addr", &own, "--key", &key])
     };
+    bed.skep("worker2", &["swarm", "restore", &path, "--advertise-addr", &bed.address("worker2")]).fails("is encrypted");
     restore(&damaged).fails("the backup is damaged: expected checksum");
     std::fs::write(&damaged, &bytes[..bytes.len() / 2]).unwrap();
     restore(&damaged).fails("bytes of content, found");

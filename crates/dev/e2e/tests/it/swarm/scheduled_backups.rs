@@ -125,10 +125,19 @@ fn scheduled_backup_is_made_on_request() {
     check().fails("there are no backups of pg");
     let why = bed.skep("manager", &["why", "db"]).ok();
     assert!(why.contains(", but a check could not read it: "), "{why}");
+    back_up("pg").fails("the target has lost the backups of pg: mount its file system");
+    // This fails unless the mount point is still empty.
     std::fs::rename(&away, &target.directory).expect("returned");
     let _ = check().ok();
     let checked = state(&bed, "manager", "pg");
     assert!(checked["Warning"].is_null() && checked["Check"]["Damaged"] == 0, "{checked}");
+
+    // A backup after a mistake leaves the good one, whatever the retention.
+    let _ = bed.docker("manager", &["service", "update", "-d", "--label-add", "skep.backup.keep=1h", "db"]).ok();
+    let _ = bed.sh("manager", &format!("docker exec {container} rm /data/file && sleep 1")).ok();
+    let _ = back_up("pg").ok();
+    let sizes = target.skep(&bed, "manager", "volume backups pg --format {{.Size}}").ok();
+    assert!(sizes.starts_with("5B\n") && sizes.ends_with("\n0B"), "{sizes}");
 }
 
 #[test]

@@ -82,6 +82,10 @@ fn up_builds_and_deploys_and_status_names_the_host_that_must_not_fail() {
         assert!(again.contains(verdict), "{again}");
     }
     assert_eq!(bed.running("manager", "shop_web"), web);
+    write("compose.yaml", &FILE.replace("PAGE: one", "PAGE: two"));
+    let argument = up(&bed, &shop, &["--dry-run"]);
+    assert!(argument.code == 2 && argument.out.contains("~ service shop_web   build arguments"), "{argument:?}");
+    write("compose.yaml", FILE);
     write("web/index.html", "goodbye ");
     write("web/Dockerfile", &DOCKERFILE.replace("COPY index.html", "COPY ."));
     let load = Load::start(&[bed.address("manager")], 8080, 2, Duration::from_millis(20));

@@ -47,8 +47,10 @@ fn published_port_beside_access_rules_causes_a_warning() {
         format!("{{image: busybox, pull_policy: never, command: httpd -f -h /, ports: ['8081:80'], deploy: {deploy}}}");
     std::fs::write(&file, format!("services: {{web: {service}}}")).unwrap();
     let _ = bed.sh("manager", "skep service rm a").ok();
-    for is_changed in [true, false] {
-        let text = bed.sh("manager", &format!("skep up -p shop -f {} 2>&1", file.display())).ok();
+    let up = format!("skep up -p shop -f {}", file.display());
+    bed.sh("manager", &up).fails("bypass the access rules of a.test");
+    for (is_changed, option) in [(true, "--yes"), (false, "")] {
+        let text = bed.sh("manager", &format!("{up} {option} 2>&1")).ok();
         assert_eq!(text.contains("is up to date"), !is_changed, "{text}");
         assert_eq!(text.matches("bypass the access rules of a.test").count(), 1, "{text}");
     }

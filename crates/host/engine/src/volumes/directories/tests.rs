@@ -44,6 +44,25 @@ fn only_the_adopted_directory_has_the_files_of_its_volume() {
 }
 
 #[test]
+fn missing_parents_of_restored_files_get_their_former_access_or_are_private() {
+    let root = tempfile::tempdir().unwrap();
+    let [home, shop, data] = ["home", "home/shop", "home/shop/data"].map(|path| root.path().join(path));
+    let access = |path: &Path| Directory::open(path).and_then(|dir| dir.access()).unwrap();
+    let lost = VolumeStore::open(&root.path().join("lost")).unwrap();
+    lost.adopt_directory("v", data.to_str().unwrap()).unwrap();
+    let (uid, gid, _) = access(&shop);
+    let former = (if uid == 0 { 1500 } else { uid }, gid, 0o750);
+    Directory::open(&shop).unwrap().set_access(former).unwrap();
+    let mut parents = lost.parents("v");
+    parents.remove(home.to_str().unwrap()).unwrap();
+    fs::remove_dir_all(&home).unwrap();
+
+    let volumes = VolumeStore::open(&root.path().join("new")).unwrap();
+    volumes.adopt_if_free("v", data.to_str().unwrap(), &parents).unwrap();
+    assert_eq!((access(&home), access(&shop)), ((uid, gid, 0o700), former));
+}
+
+#[test]
 fn restore_does_not_offer_another_directory_or_none_as_the_files() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("data");

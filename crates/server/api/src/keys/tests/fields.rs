@@ -170,15 +170,17 @@ fn each_label_has_a_decision() {
         ("skep.userns", json!({"skep.userns": "host"})),
     ];
     let after = [("skep.schedule.after", json!({"skep.schedule.after": "blog_web"}))];
-    let harmless = "skep.backup skep.backup.dump skep.backup.keep skep.backup.lock skep.backup.zone skep.drain skep.expires skep.host.allow \
+    let harmless = "skep.backup skep.backup.dump skep.backup.lock skep.backup.zone skep.drain skep.expires skep.host.allow \
         skep.host.auth.headers skep.host.log skep.host.plain skep.host.port skep.host.protocol skep.host.redirect skep.host.sticky \
         skep.host.strip skep.host.timeout skep.mesh.prefer skep.rebalance skep.restart.backoff skep.scale.accepts skep.scale.connections \
         skep.scale.cpu skep.scale.each skep.scale.hold skep.scale.idle skep.scale.max skep.scale.memory skep.scale.min skep.scale.mode \
         skep.schedule skep.schedule.late skep.schedule.overlap skep.schedule.pause skep.schedule.spread skep.schedule.timeout \
         skep.schedule.zone skep.stop.last skep.update.deadline skep.volume.before skep.volume.copies skep.volume.freeze \
-        skep.volume.interval skep.volume.max-age skep.volume.shared skep.volume.wait com.skep.shared-paths";
+        skep.volume.interval skep.volume.max-age skep.volume.shared skep.volume.wait com.skep.shared-paths skep.address";
     let all = Vec::from_iter(skep_options::table::LABELS.iter().map(|label| label.name.to_owned()));
-    assert_decided(&all, harmless, &[&guarded[..], &after].concat());
+    // `key_shortens_no_retention` has its cases.
+    let keep = [("skep.backup.keep", json!({}))];
+    assert_decided(&all, harmless, &[&guarded[..], &after, &keep].concat());
     assert_refused(&guarded, |_, labels| json!({"Labels": labels}));
     assert_refused(&after, |_, labels| json!({"Labels": labels, "Mode": {"ReplicatedJob": {}}}));
     assert!(Swarm::new().allows("shop-pr-1", &json!({"Labels": host("skep.host.pause", "shop-pr-1_file")})));

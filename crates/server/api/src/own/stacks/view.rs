@@ -21,15 +21,17 @@ pub(super) fn plan(plan: &StackPlan) -> PlanView {
         let directory = plan.directories.iter().find(is_mounted).map(|directory| directory.node.to_string());
         PlannedService { placement: placements.remove(&one.spec.name).unwrap_or_default(), tie: view.tie.or(directory), ..view }
     };
+    let asked = questions(plan);
     let bypasses = plan.services.iter().flat_map(|service| skep_options::hosts::bypasses(&service.spec));
+    let accepted: Vec<String> = bypasses.filter(|text| !asked.contains(text)).collect();
     PlanView {
         number: plan.version,
         objects: objects(plan),
         remove: plan.removals.clone(),
         services: plan.services.iter().map(placed).collect(),
         fixed: plan.fixed.iter().map(fixed).collect(),
-        questions: questions(plan),
-        warnings: plan.notices.iter().map(|(name, notice)| texts::notice(name, notice)).chain(bypasses).collect(),
+        questions: asked,
+        warnings: plan.notices.iter().map(|(name, notice)| texts::notice(name, notice)).chain(accepted).collect(),
         unknown_paths: plan.unknown_paths.clone(),
         obstacles: obstacles(plan).collect(),
     }

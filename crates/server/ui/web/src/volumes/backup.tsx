@@ -46,7 +46,7 @@ export function backUp({ Name, schedule, isDump }: Volume): void {
     children: (
       <>
         <p class="d-break">The backup goes to {schedule.to}. {isDump ? "It contains the output of the service's dump command." : "The containers are frozen for the last changes, usually for less than a second."}</p>
-        {schedule.keep && <p class="waiting" role="note">The service keeps {schedule.keep}, so this backup replaces an earlier one of the same day or period. If data was lost since then, restore first.</p>}
+        <p>It is kept for at least a week, and replaces no recent backup.</p>
       </>
     ),
     run: async () => {

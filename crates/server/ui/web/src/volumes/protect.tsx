@@ -77,7 +77,7 @@ function explainBackups(): void {
       <h2>Add backups</h2>
       <p>Run this on your computer, with the access keys of the bucket in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY:</p>
       <Copy text="skep protect --to s3://BUCKET/PREFIX" />
-      <p>The target can also be a directory that all nodes have mounted. The command writes skep-recovery.key. Keep that file outside of these servers: nothing can be restored without it.</p>
+      <p>The target can also be a directory that all nodes have mounted. The command writes skep-recovery.key below ~/.config/skep. Keep a copy outside of these servers: nothing can be restored without it.</p>
       <div class="buttons"><button type="button" ref={first} onClick={close}>Close</button></div>
     </>
   ));

@@ -240,7 +240,7 @@ fn with_one_manager() -> Option<(Testbed, PathBuf)> {
 }
 
 #[test]
-fn volume_of_a_worker_keeps_its_rows_on_the_way_back() {
+fn volume_that_has_moved_keeps_its_rows_on_the_way_back() {
     let Some((bed, old)) = with_one_manager() else { return };
     let mut plain = Database::create(&bed, PLAIN);
     let upgrade = |plain: &mut Database<'_>| {
@@ -253,9 +253,10 @@ fn volume_of_a_worker_keeps_its_rows_on_the_way_back() {
         std::fs::read(bed.swarm_dir("manager").join(UPGRADE_BACKUP)).expect("the backup")
     };
     let backup = upgrade(&mut plain);
-    plain.restart();
+    plain.move_to(&binary(), if plain.node() == "worker1" { "worker2" } else { "worker1" });
+    bed.sh("manager", "skep volume prune --copies --force").ok();
     go_back(&bed, &old, "manager", 1);
-    plain.check();
+    plain.choose_last_files(&old);
     assert!(upgrade(&mut plain) != backup, "the second upgrade has made no backup");
 }
 
@@ -263,6 +264,7 @@ fn volume_of_a_worker_keeps_its_rows_on_the_way_back() {
 fn go_back_after_a_failover(line: &str) {
     let Some((bed, old)) = with_one_manager() else { return };
     let mut copied = Database::create(&bed, COPIED);
+    copied.back_up();
     for host in HOSTS.into_iter().rev() {
         bed.stop_daemon(host);
         bed.start_daemon_of(host, &binary());
@@ -272,6 +274,7 @@ fn go_back_after_a_failover(line: &str) {
     copied.check();
     bed.sh("manager", line).ok();
     go_back(&bed, &old, "manager", 1);
+    bed.sh("manager", &format!("{} volume backup copied_a", old.display())).fails("copied_a");
     copied.choose_last_files(&old);
 }
 

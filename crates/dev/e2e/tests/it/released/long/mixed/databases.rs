@@ -81,14 +81,23 @@ impl<'a> Database<'a> {
 
     /// Moves the volumes to the next host, with the command line of a release.
     pub(super) fn move_on(&mut self, program: &Path) {
+        let target = HOSTS.iter().cycle().skip_while(|host| **host != self.node()).nth(1).expect("a host");
+        self.move_to(program, target);
+    }
+
+    /// Returns the host of the last row.
+    pub(super) fn node(&self) -> &str {
+        self.journal.node()
+    }
+
+    pub(super) fn move_to(&mut self, program: &Path, target: &str) {
         let task = self.journal.task().to_owned();
-        let target = HOSTS.iter().cycle().skip_while(|host| **host != self.journal.node()).nth(1).expect("a host");
         let socket = self.bed.host("manager").socket(&self.bed.playground.place);
         let mut command = Command::new(program);
         command.env("DOCKER_HOST", format!("unix://{}", socket.display())).env("DOCKER_CONFIG", self.bed.scratch());
         let _ = Run::of(command.args(["volume", "move", &format!("{}_a", self.name), target])).ok();
         self.await_row(0.0, &task);
-        assert_eq!(self.journal.node(), *target);
+        assert_eq!(self.node(), target);
     }
 
     /// Switches the host of the task off until its standby has taken over. The host returns with outdated files.

@@ -1,0 +1,69 @@
+//! Decides whether a key may give a service its retention of backups. Pure.
+//!
+//! A backup that exists is safe from any label, because it keeps the retention under which it was made. These rules are for later ones.
+
+use skep_options::{backup, protect};
+use skep_types::spec::ServiceSpec;
+use skep_units::retention::Retention;
+
+use super::rules::Checked;
+
+/// The scheduled backups of a service.
+struct Backups {
+    to: String,
+    /// Their names in the target.
+    names: Vec<String>,
+    /// Empty to keep all.
+    keep: String,
+}
+
+impl Backups {
+    /// Reads the labels as the managers complete them.
+    fn of(spec: &ServiceSpec, swarm: Option<protect::Target<'_>>) -> Option<Self> {
+        let mut labels = spec.labels.clone();
+        if let Some(target) = swarm {
+            target.complete(None, &mut labels);
+        }
+        let get = |label: &str| skep_options::value(&labels, label).unwrap_or_default().trim().to_owned();
+        let to = get(backup::TO).trim_end_matches('/').to_owned();
+        let names = match get(backup::DUMP).is_empty() {
+            true => backup::volumes(&spec.task.container).map(str::to_owned).collect(),
+            false => vec![format!("{}.dump", spec.name)],
+        };
+        (!to.is_empty() && !backup::is_off(&labels)).then(|| Self { to, names, keep: get(backup::KEEP) })
+    }
+
+    fn covers(&self, other: &str) -> bool {
+        // The managers refuse an invalid one.
+        let Ok(own) = self.keep.parse::<Retention>() else { return true };
+        other.parse().is_ok_and(|other| own.covers(&other))
+    }
+}
+
+/// Refuses a retention that is shorter than the one that a volume has, or would get without a label. `known` are the specs that the stack
+/// has or can return to.
+pub(super) fn check<'a>(
+    spec: &ServiceSpec,
+    known: impl Iterator<Item = &'a ServiceSpec>,
+    swarm: Option<protect::Target<'_>>,
+) -> Checked {
+    let Some(new) = Backups::of(spec, swarm) else { return Ok(()) };
+    let known: Vec<Backups> = known.filter_map(|old| Backups::of(old, swarm)).filter(|old| old.to == new.to).collect();
+    for name in &new.names {
+        let mut allowed: Vec<&str> = known.iter().filter(|old| old.names.contains(name)).map(|old| old.keep.as_str()).collect();
+        if allowed.is_empty() {
+            let is_of_swarm = swarm.is_some_and(|target| target.to == new.to);
+            allowed = if is_of_swarm { vec![protect::KEEP] } else { known.iter().map(|old| old.keep.as_str()).collect() };
+        }
+        if let Some(present) = allowed.first()
+            && !allowed.iter().any(|keep| new.covers(keep))
+        {
+            let present = if present.is_empty() { "all backups" } else { present };
+            return Err(format!(
+                "this key cannot shorten the retention of {name} from {present} to {}: an administrator must deploy this change",
+                new.keep
+            ));
+        }
+    }
+    Ok(())
+}
