@@ -39,7 +39,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("swarm-host", &["api", "engine-api", "msgpack", "node", "options", "runner", "state", "types"]),
     ("compose", &["options", "types", "units"]),
     ("api", &["own-api", "options", "types", "archive", "engine-api", "units", "explain", "http", "tls"]),
-    ("cli", &["own-api", "options", "types", "units", "archive", "compose", "dockerfile", "ui", "explain", "tls"]),
+    ("cli", &["own-api", "options", "types", "units", "archive", "compose", "dockerfile", "ui", "explain", "pki", "tls"]),
     ("http", &["tls", "types"]),
     ("logdriver", &["host-api", "http", "types", "units"]),
     ("migrate", &["archive", "cli"]),

@@ -4,7 +4,8 @@ mod auth;
 mod shared;
 mod traefik;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
 use skep_options::{SCALE, backup, hosts};
 
@@ -74,6 +75,17 @@ impl Project {
         }
         change_traefik(root, prefix)?;
         Ok(shared.into_iter().map(|(_, object)| object).collect())
+    }
+
+    /// Returns the project's paths that a preview would get as mounts and configs, just as the first stack does. Those that
+    /// [`PREVIEW_FILE`] names are meant for previews.
+    #[must_use]
+    pub fn common_paths(&self) -> BTreeSet<PathBuf> {
+        let services = || self.root.get("services").into_iter().flat_map(YamlNode::entries).map(|(_, service)| &service.node);
+        let sources = |key: &'static str| services().flat_map(move |one| one.list(key)).filter_map(|item| item.get("source"));
+        let configs = sources("configs").filter_map(|key| self.root.get("configs")?.get(key.str()?)?.get("file"));
+        let all = sources("volumes").filter(|source| source.was_relative).chain(configs);
+        all.filter(|path| !path.at.file.ends_with(PREVIEW_FILE)).filter_map(YamlNode::scalar).map(PathBuf::from).collect()
     }
 }
 

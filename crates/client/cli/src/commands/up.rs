@@ -17,6 +17,7 @@ mod paths;
 mod plan;
 mod platforms;
 mod preview;
+mod private;
 mod production;
 mod pulls;
 mod select;
@@ -105,7 +106,7 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
         Some(_) => preview::check_stack(&name, &existing)?,
         None if existing.is_empty() => {
             check_new_name(app, matches, &files).await?;
-            warn_about_second_stack(app, matches, &files).await?;
+            ask_about_second_stack(app, matches, &files).await?;
         }
         None => preview::check_ordinary(&name, &existing)?,
     }
@@ -123,8 +124,13 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let selected = select::with_dependencies(project, &stack, keys)?;
     builds
         .retain(|build| stack.services.iter().any(|service| selected.contains(&service.name) && service.image == build.image));
+    let mut live = None;
     if let Some(preview) = &preview {
-        shared.extend(preview.permit(production::shared(app, main, &stack, project, directory, dotenv).await?)?);
+        let live = live.insert(LiveFiles::find(app, preview, &stack, directory).await?);
+        shared.extend(preview.permit(production::shared(app, main, &stack, project, directory, dotenv, live).await?)?);
+        if !preview.with_external {
+            live.check(app, &stack, &builds)?;
+        }
     }
     for object in shared {
         print(&format!("{name} shares {object} with others\n"))?;
@@ -134,8 +140,7 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
     }
     let manager = text(&info["Swarm"]["NodeID"]);
     let mut before = DeployedServices::read(app.client().await?, &name).await?;
-    let (mut uploads, mut notes, mut context) =
-        provide_files(app, &mut stack, &builds, &before, directory, manager, preview.as_ref()).await?;
+    let (mut uploads, mut notes, mut context) = provide_files(app, &mut stack, &before, directory, manager, live).await?;
     // The mounts and nodes of a service also depend on the others.
     context.unselected = stack.services.extract_if(.., |service| !selected.contains(&service.name)).collect();
     uploads.keep_for(&stack);
@@ -146,6 +151,7 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
     }
     let lookups = checks::look_up(app, matches, &stack, &before).await?;
     sources::add_labels(&mut stack, &builds, &before, &lookups, !matches.on("no-build"));
+    context.questions.extend(private::questions(app, &mut stack, &builds, &before, directory, !matches.on("no-build")));
     let sends_credentials = matches.on("with-registry-auth");
     let unreadable = image_volumes::add(app, &mut stack, &before, &lookups, &outdated, sends_credentials, &mut notes).await;
     context.questions.extend(unreadable);
@@ -179,7 +185,7 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
     if errors.is_empty() {
         return Ok(0);
     }
-    let remedy = "If that status is expected, give the service deploy.update_config.failure_action: continue";
+    let remedy = "If that is expected, give the service deploy.update_config.failure_action: continue";
     Err(Failure::new(format!("{}\nFor details: {} stack logs {name}. {remedy}", errors.join("\n"), program(app))))
 }
 
@@ -240,41 +246,42 @@ async fn check_new_name(app: &App, matches: &Matches, files: &ProjectFiles) -> R
     }
 }
 
-/// Warns if the argument creates a stack beside that of the project. It may be a mistyped service.
-async fn warn_about_second_stack(app: &App, matches: &Matches, files: &ProjectFiles) -> Result<(), Failure> {
+/// Asks if the argument creates a stack beside that of the project. It may be a mistyped service, and all jobs would run twice.
+async fn ask_about_second_stack(app: &App, matches: &Matches, files: &ProjectFiles) -> Result<(), Failure> {
     let name = &files.name;
     if let Some(usual) = files.usual_name.as_ref().filter(|usual| *usual != name && !matches.given("project-name"))
         && !address::services(app.client().await?, usual).await?.is_empty()
     {
-        warn(&format!(
-            "WARNING: the file has no service {name}, so {name} is a second stack beside {usual}. skep down {name} removes it"
-        ));
+        let question = format!(
+            "the file has no service {name}, so {name} becomes a second stack beside {usual}. To mean that, use -p {name}"
+        );
+        if matches.on("dry-run") || matches.on("yes") {
+            warn(&question);
+        } else {
+            ask(matches, &[question])?;
+        }
     }
     Ok(())
 }
 
 /// Decides how the services get the files of their bind mounts. Returns the files to send, the lines of the plan by service, and
-/// the files that stay on their nodes.
+/// the files that stay on their nodes. Only a preview has `live` files.
 async fn provide_files(
     app: &App,
     stack: &mut Stack,
-    builds: &[ServiceBuild],
     deployed: &DeployedServices,
     directory: &Path,
     manager: &str,
-    preview: Option<&PreviewRequest>,
+    live: Option<LiveFiles>,
 ) -> Result<(Uploads, BTreeMap<String, Vec<String>>, GoalContext), Failure> {
     let (in_use, copies) = (&deployed.binds_in_use(), &deployed.copies());
     let has_binds =
         stack.services.iter().flat_map(|service| mounts::mounts(&service.body)).any(|mount| mount["Type"] == "bind");
     // A preview must neither write to the directories of its stack, nor get their data.
-    let is_on_node = has_binds && preview.is_none() && send::is_on_node(app, directory).await?;
-    let live = match preview {
-        Some(preview) if !preview.with_external => LiveFiles::find(app, stack, builds, directory).await?,
-        _ => LiveFiles::default(),
-    };
+    let is_preview = live.is_some();
+    let is_on_node = has_binds && !is_preview && send::is_on_node(app, directory).await?;
     let mut needs = mounts::decide(stack, &Surroundings { directory, is_on_node, in_use, copies, examine: &pack::examine });
-    let mut uploads = Uploads::pack(app, stack, &needs, deployed, &live, preview.is_some()).await?;
+    let mut uploads = Uploads::pack(app, stack, &needs, deployed, &live.unwrap_or_default(), is_preview).await?;
     needs.questions.append(&mut uploads.questions);
     let project = is_on_node.then(|| directory.display().to_string());
     let mut paths = BTreeMap::new();
@@ -405,7 +412,8 @@ async fn show_addresses(
     address::add_traefik_hosts(app, &mut services).await;
     let judged = address::judged(&services, deployed);
     let starting = if has_new_services { judged.clone() } else { BTreeSet::new() };
-    let checked = address::check_all(app, address::addresses(&services, node), &starting).await;
+    let mut checked = address::check_all(app, address::addresses(&services, node), &starting).await;
+    address::await_ports(app, &mut checked, &judged).await;
     print(&address::report(&checked, node, preview.map(|preview| preview.name.as_str())))?;
     let uncertified: BTreeSet<&str> = checked.iter().filter_map(CheckedAddress::uncertified_service).collect();
     for service in services.iter().filter(|service| uncertified.contains(text(&service["Spec"]["Name"]))) {
@@ -418,7 +426,7 @@ async fn show_addresses(
         let task = DeployedServices::read(app.client().await?, stack).await?.running_task(service);
         show_log(app, service, task.as_deref().unwrap_or(service)).await;
     }
-    Ok(checked.iter().filter_map(|one| one.error(&judged)).collect())
+    Ok(address::errors(&checked, &judged))
 }
 
 /// Returns a string of a JSON value.

@@ -66,8 +66,11 @@ async fn write_output(engine: &Arc<Engine>, order: &ContainerCommand, file: &mut
     loop {
         match tokio::time::timeout(SILENCE, command.output()).await {
             Ok(Some(bytes)) => file.write_all(&bytes).await.map_err(not_stored)?,
-            Ok(None) => return command.result().map(|()| command.errors()),
-            Err(_) => return Err(command.failure(&format!("printed nothing for {} minutes", SILENCE.as_secs() / 60))),
+            Ok(None) => {
+                command.result().await?;
+                return Ok(command.errors().await);
+            }
+            Err(_) => return Err(command.failure(&format!("printed nothing for {} minutes", SILENCE.as_secs() / 60)).await),
         }
     }
 }

@@ -28,8 +28,8 @@ impl Locked {
         let mut command = RunningCommand::start(engine, LOCK, order).await?;
         match tokio::time::timeout(LOCKING, command.output()).await {
             Ok(Some(_)) => Ok(Self(command)),
-            Ok(None) => Err(command.failure("ended before it printed a line")),
-            Err(_) => Err(command.failure(&format!("printed no line within {} s", LOCKING.as_secs()))),
+            Ok(None) => Err(command.failure("ended before it printed a line").await),
+            Err(_) => Err(command.failure(&format!("printed no line within {} s", LOCKING.as_secs())).await),
         }
     }
 
@@ -41,8 +41,8 @@ impl Locked {
         self.0.end_input().await;
         let rest = async { while self.0.output().await.is_some() {} };
         match tokio::time::timeout(UNLOCKING, rest).await {
-            Ok(()) => self.0.result(),
-            Err(_) => Err(self.0.failure("did not end after its input")),
+            Ok(()) => self.0.result().await,
+            Err(_) => Err(self.0.failure("did not end after its input").await),
         }
     }
 }

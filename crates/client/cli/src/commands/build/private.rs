@@ -35,7 +35,7 @@ pub(crate) fn is_private(path: &Path) -> bool {
 }
 
 /// Returns the private files below `root` that `choose` takes, relative to it.
-pub(super) fn find(root: &Path, choose: impl Fn(&Path, bool) -> Choice, is_private: &dyn Fn(&Path) -> bool) -> Vec<PathBuf> {
+pub(crate) fn find(root: &Path, choose: impl Fn(&Path, bool) -> Choice, is_private: &dyn Fn(&Path) -> bool) -> Vec<PathBuf> {
     let mut directories = VecDeque::from([PathBuf::new()]);
     let mut found = Vec::new();
     let mut left = MAX_ENTRIES;

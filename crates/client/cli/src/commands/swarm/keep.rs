@@ -8,6 +8,7 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 use skep_own_api::recovery::RecoveryReport;
 use skep_own_api::swarm::{Failures, RenewBody, Renewed};
+use skep_pki::{BackupError, UnlockKey, read_backup};
 
 use super::failures;
 use super::status::{recovery, table};
@@ -53,11 +54,20 @@ fn key_of(path: &str) -> Result<String, Failure> {
     Ok(if file.stacks_key.is_empty() { file.key } else { file.stacks_key }.split_whitespace().collect())
 }
 
-/// True if the header line of a backup says that it is encrypted.
-fn is_encrypted(backup: &[u8]) -> bool {
-    let line = backup.split(|byte| *byte == b'\n').next().unwrap_or_default();
-    let head = line.splitn(3, |byte| *byte == b' ').nth(2).unwrap_or_default();
-    serde_json::from_slice::<Value>(head).is_ok_and(|head| head["sealed"] == true)
+/// Checks that a backup is complete and encrypted, and that the given key opens it. A manager of 0.3.0 ignores that key.
+fn check(backup: &[u8], key: Option<&str>) -> Result<(), String> {
+    let key = key.map(UnlockKey::for_backup).transpose().map_err(|error| format!("--key: {error}"))?;
+    match read_backup(backup, key.as_ref()) {
+        Ok((head, _)) if !head.sealed => {
+            Err("this manager cannot encrypt its secrets: upgrade it, or run the command there".to_owned())
+        }
+        // Only a later release can check its own format.
+        Ok(_) | Err(BackupError::Locked | BackupError::Newer(_)) => Ok(()),
+        Err(BackupError::WrongKey) => {
+            Err("this manager can only encrypt with the unlock key: upgrade it, or omit --key".to_owned())
+        }
+        Err(error) => Err(format!("{error}: repeat the command")),
+    }
 }
 
 pub(super) async fn backup(app: &App, matches: &Matches) -> Result<u8, Failure> {
@@ -66,11 +76,7 @@ pub(super) async fn backup(app: &App, matches: &Matches) -> Result<u8, Failure> 
     let key = if new.is_some() { Some(draw()?) } else { path.map(key_of).transpose()? };
     let headers = Vec::from_iter(key.as_deref().map(|key| (KEY_HEADER, key)));
     let bytes = app.unversioned().exchange("GET", "/skep/v1/swarm/backup", &headers, Bytes::new()).await?;
-    if !is_encrypted(&bytes) {
-        return Err(Failure::new(
-            "back up the swarm: this manager cannot encrypt its secrets: upgrade it, or run the command there",
-        ));
-    }
+    check(&bytes, key.as_deref()).map_err(|cause| Failure::new(format!("back up the swarm: {cause}")))?;
     if let Some((path, key)) = new.zip(key) {
         let content = format!("SKEP_BACKUP_STACKS_KEY='{key}'\nSKEP_BACKUP_KEY='{}'\n", draw()?);
         // The backup may go to the standard output.
@@ -142,4 +148,27 @@ fn load(file: &Path) -> Result<Vec<u8>, Failure> {
         return std::io::stdin().lock().read_to_end(&mut bytes).map(|_| bytes).map_err(fail);
     }
     std::fs::read(file).map_err(fail)
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_pki::{BackupHead, write_backup};
+
+    use super::*;
+
+    #[test]
+    fn backup_must_be_complete_and_open_with_the_given_key() {
+        let text = "0123456789abcdef".repeat(2);
+        let backup = |key: Option<&UnlockKey>| {
+            let [time, cluster, version, sha256] = Default::default();
+            write_backup(BackupHead { time, cluster, version, sealed: false, length: 0, sha256 }, b"tables", key, [7; 24])
+        };
+        let (own, locked) = (backup(UnlockKey::for_backup(&text).ok().as_ref()), backup(Some(&UnlockKey::new([1; 32]))));
+        assert_eq!([check(&own, Some(&text)), check(&locked, None)], [Ok(()), Ok(())]);
+        for (bytes, error) in
+            [(&locked[..], "omit --key"), (&backup(None), "cannot encrypt"), (&own[..own.len() - 1], "damaged")]
+        {
+            assert!(check(bytes, Some(&text)).is_err_and(|found| found.contains(error)), "{error}");
+        }
+    }
 }

@@ -158,10 +158,29 @@ pub(super) async fn unlock(app: &App, _: &Matches) -> Result<u8, Failure> {
     let key = if std::io::stdin().is_terminal() {
         terminal::prompt_hidden("Enter unlock key: ").map_err(Failure::new)?
     } else {
-        let mut line = String::new();
-        std::io::stdin().lock().read_line(&mut line).map_err(|e| Failure::new(format!("read the unlock key: {e}")))?;
-        line.trim().to_owned()
+        first_line(std::io::stdin().lock()).map_err(|e| Failure::new(format!("read the unlock key: {e}")))?
     };
     client.call("POST", "/swarm/unlock", Some(&json!({"UnlockKey": key}))).await?;
     Ok(0)
+}
+
+/// Returns the first line of a text. It does not wait for the end, because a program may keep its pipe open.
+fn first_line(mut source: impl BufRead) -> std::io::Result<String> {
+    let mut line = Vec::new();
+    source.read_until(b'\n', &mut line)?;
+    // In UTF-16, this can be half of a line break.
+    let (text, _) = skep_units::encoding::decode_lossy(&line);
+    Ok(text.trim_end_matches(char::REPLACEMENT_CHARACTER).trim().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unlock_key_can_have_a_byte_order_mark() {
+        for bytes in [&b"K\nrest"[..], b"\xef\xbb\xbfK\r\n", b"\xff\xfeK\0\r\0\n\0", b"\xfe\xff\0K\0\n"] {
+            assert_eq!(first_line(bytes).expect("read"), "K", "{bytes:?}");
+        }
+    }
 }

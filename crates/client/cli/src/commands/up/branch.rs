@@ -27,9 +27,14 @@ fn is_repository(directory: &Path) -> bool {
     directory.join(GIT).exists()
 }
 
+/// Returns the top of the checkout that contains a path.
+pub(super) fn repository(path: &Path) -> Option<&Path> {
+    path.ancestors().find(|directory| is_repository(directory))
+}
+
 impl Branch {
     pub(super) fn at(project: &Path) -> Self {
-        let root = project.ancestors().find(|directory| is_repository(directory)).unwrap_or(project);
+        let root = repository(project).unwrap_or(project);
         Self { root: root.to_owned(), private_variables: BTreeSet::new() }
     }
 

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use super::branch::repository;
+
 /// Digits of a commit that the history shows.
 const DIGITS: usize = 12;
 
@@ -22,14 +24,21 @@ fn git(directory: &Path, arguments: &[&str]) -> String {
     output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default()
 }
 
-/// The files below a directory that Git tracks and that are unchanged. Each checkout has them, so they are not private.
+/// The files of a checkout that Git tracks. Each checkout has them, so they are not private.
 #[derive(Debug, Default)]
-pub(super) struct TrackedFiles(BTreeSet<PathBuf>);
+pub(super) struct TrackedFiles {
+    /// The top of the checkout. `None` without one.
+    pub(super) root: Option<PathBuf>,
+    unchanged: BTreeSet<PathBuf>,
+    changed: BTreeSet<PathBuf>,
+}
 
 impl TrackedFiles {
-    pub(super) fn at(directory: &Path) -> Self {
-        let Ok(root) = directory.canonicalize() else { return Self::default() };
-        Self::read(&root, &git(&root, &["ls-files", "-z", "-t", "--cached", "--modified"]))
+    /// Lists the checkout that contains a path.
+    pub(super) fn at(path: &Path) -> Self {
+        let real = path.canonicalize().ok();
+        let Some(root) = real.as_deref().and_then(repository) else { return Self::default() };
+        Self::read(root, &git(root, &["ls-files", "-z", "-t", "--cached", "--modified"]))
     }
 
     /// Reads a list that has each file with the tag `H`, and changed ones again with `C`.
@@ -37,12 +46,18 @@ impl TrackedFiles {
         let tagged = |tag: &str| -> BTreeSet<PathBuf> {
             list.split('\0').filter_map(|entry| entry.strip_prefix(tag)).map(|name| root.join(name)).collect()
         };
-        Self(&tagged("H ") - &tagged("C "))
+        let changed = tagged("C ");
+        Self { root: Some(root.to_owned()), unchanged: &tagged("H ") - &changed, changed }
     }
 
-    /// True for such a file, and for the directories above it. The path has no symlinks.
+    /// True for an unchanged file, and for the directories above it. The path has no symlinks.
     pub(super) fn contains(&self, path: &Path) -> bool {
-        self.0.range(path.to_owned()..).next().is_some_and(|next| next.starts_with(path))
+        self.unchanged.range(path.to_owned()..).next().is_some_and(|next| next.starts_with(path))
+    }
+
+    /// True for a tracked file, also if it was changed, and for the files of a submodule. The path has no symlinks.
+    pub(super) fn has_file(&self, path: &Path) -> bool {
+        path.ancestors().any(|entry| self.unchanged.contains(entry) || self.changed.contains(entry))
     }
 }
 

@@ -4,16 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
+use skep_archive::Choice;
 use skep_compose::{Object, PREVIEW_FILE, Project, ServiceBuild, Stack, version_name};
 use skep_own_api::volumes::SwarmVolume;
 use skep_types::stack::{DIGEST_LABEL, KEY_LABEL};
 
+use super::branch::repository;
 use super::commit::TrackedFiles;
 use super::mounts::mounts;
+use super::preview::PreviewRequest;
 use super::{address, build, send, text, variables};
 use crate::app::{App, Failure};
 use crate::client::query;
-use crate::commands::build::private::is_private;
+use crate::commands::build::private::{self, is_private};
+use crate::commands::protect::key::is_key_file;
 use crate::commands::stack::plan::NAMESPACE;
 use crate::options::filter;
 
@@ -26,19 +30,22 @@ pub(super) struct LiveFiles {
 }
 
 impl LiveFiles {
-    /// Finds them for a preview. Fails if it needs one that cannot be left out: for the mount of a single file, or for a build.
-    pub(super) async fn find(app: &App, stack: &Stack, builds: &[ServiceBuild], directory: &Path) -> Result<Self, Failure> {
-        if !send::is_on_node(app, directory).await? {
-            return Ok(Self::default());
+    /// Finds those that a preview does not get.
+    pub(super) async fn find(app: &App, preview: &PreviewRequest, stack: &Stack, directory: &Path) -> Result<Self, Failure> {
+        let mut written = Vec::new();
+        if !preview.with_external && send::is_on_node(app, directory).await? {
+            let volumes: Vec<SwarmVolume> = app.unversioned().get_as("/skep/v1/swarm-volumes").await?;
+            let own = binds(stack).filter(|mount| mount["ReadOnly"] != true).map(|mount| text(&mount["Source"]));
+            let all = own.chain(volumes.iter().filter_map(|volume| volume.directory.as_deref()));
+            written.extend(all.filter_map(|path| std::fs::canonicalize(path).ok()));
         }
-        let binds = || stack.services.iter().flat_map(|one| mounts(&one.body)).filter(|mount| mount["Type"] == "bind");
-        let volumes: Vec<SwarmVolume> = app.unversioned().get_as("/skep/v1/swarm-volumes").await?;
-        let own = binds().filter(|mount| mount["ReadOnly"] != true).map(|mount| text(&mount["Source"]));
-        let all = own.chain(volumes.iter().filter_map(|volume| volume.directory.as_deref()));
-        let written = all.filter_map(|path| std::fs::canonicalize(path).ok()).collect();
-        let live = Self { written, tracked: TrackedFiles::at(directory) };
+        Ok(Self { written, tracked: TrackedFiles::at(directory) })
+    }
+
+    /// Fails if a preview needs a file that cannot be left out: for the mount of a single file, or for a build.
+    pub(super) fn check(&self, app: &App, stack: &Stack, builds: &[ServiceBuild]) -> Result<(), Failure> {
         let is_of_stack = |path: &Path| {
-            path.canonicalize().is_ok_and(|real| live.contains(&real) || is_private(path) && !live.tracked.contains(&real))
+            path.canonicalize().is_ok_and(|real| self.contains(&real) || is_private(path) && !self.tracked.contains(&real))
         };
         if let Some(file) = builds.iter().find_map(|one| build::private_files(app, one, &is_of_stack).pop()) {
             return Err(Failure::new(format!(
@@ -46,14 +53,14 @@ impl LiveFiles {
                 file.display()
             )));
         }
-        let mut sources = binds().filter_map(|mount| std::fs::canonicalize(text(&mount["Source"])).ok());
-        match sources.find(|path| path.is_file() && live.contains(path)) {
+        let mut sources = binds(stack).filter_map(|mount| std::fs::canonicalize(text(&mount["Source"])).ok());
+        match sources.find(|path| path.is_file() && self.contains(path)) {
             Some(file) => Err(Failure::new(format!(
                 "a preview must not use {}, to which tasks can write: give its mounts :ro, replace it in {PREVIEW_FILE}, or use \
                  --with-external",
                 file.display()
             ))),
-            None => Ok(live),
+            None => Ok(()),
         }
     }
 
@@ -61,10 +68,32 @@ impl LiveFiles {
     pub(super) fn contains(&self, path: &Path) -> bool {
         self.written.iter().any(|written| path.starts_with(written)) && !self.tracked.contains(path)
     }
+
+    /// Returns a file at or below a path that would reach a preview although it is no part of the branch.
+    fn private_file(&self, path: &Path) -> Option<PathBuf> {
+        let real = path.canonicalize().ok()?;
+        // The branch can be in another checkout than the Compose file.
+        let other = (repository(&real) != self.tracked.root.as_deref()).then(|| TrackedFiles::at(&real));
+        let tracked = other.as_ref().unwrap_or(&self.tracked);
+        let has_git = tracked.root.is_some() || self.tracked.root.is_some();
+        let is_foreign = |file: &Path| {
+            let is_left_out = self.contains(file) || is_key_file(file);
+            !is_left_out && if has_git { !tracked.has_file(file) } else { is_private(file) }
+        };
+        if real.is_file() {
+            return is_foreign(&real).then(|| path.to_owned());
+        }
+        let choose = |inner: &Path, _| if self.contains(&real.join(inner)) { Choice::Skip } else { Choice::Take };
+        private::find(&real, choose, &is_foreign).into_iter().min().map(|inner| path.join(inner))
+    }
 }
 
-/// Returns the variables and secrets that a preview would share with the stack `main`, each with its remedy. `dotenv` are the files that
-/// Compose reads without being told to.
+fn binds(stack: &Stack) -> impl Iterator<Item = &Value> {
+    stack.services.iter().flat_map(|one| mounts(&one.body)).filter(|mount| mount["Type"] == "bind")
+}
+
+/// Returns the variables, files and secrets that a preview would share with the stack `main`, each with its remedy. `dotenv` are the files
+/// that Compose reads without being told to.
 pub(super) async fn shared(
     app: &App,
     main: &str,
@@ -72,13 +101,14 @@ pub(super) async fn shared(
     project: &Project,
     directory: &Path,
     dotenv: &[(PathBuf, BTreeMap<String, String>)],
+    live: &LiveFiles,
 ) -> Result<Vec<(String, String)>, Failure> {
     let client = app.client().await?;
     let services = address::services(client, main).await?;
     if services.is_empty() {
         return Ok(Vec::new());
     }
-    let (tracked, values) = (TrackedFiles::at(directory), common_values(preview, &services));
+    let values = common_values(preview, &services);
     let replace = format!("replace it in {PREVIEW_FILE}");
     let named = project.variable_files().iter().filter(|file| !file.position.file.ends_with(PREVIEW_FILE));
     let named = named.map(|file| (&file.path, &file.variables, replace.as_str()));
@@ -87,10 +117,15 @@ pub(super) async fn shared(
         named.chain(dotenv.iter().map(|(path, all)| (path, all, "name another file with --env-file")))
     {
         let names = names_in(variables, &values);
-        if !names.is_empty() && !path.canonicalize().is_ok_and(|path| tracked.contains(&path)) {
+        if !names.is_empty() && !path.canonicalize().is_ok_and(|path| live.tracked.contains(&path)) {
             let file = path.strip_prefix(directory).unwrap_or(path).display();
             shared.push((format!("the file {file} of {main} ({})", names.join(", ")), remedy.to_owned()));
         }
+    }
+    for path in project.common_paths().iter().filter_map(|path| live.private_file(path)) {
+        let file = path.strip_prefix(directory).unwrap_or(&path).display();
+        let remedy = format!("add it to Git if it is not secret, name a file or directory for previews in {PREVIEW_FILE}");
+        shared.push((format!("the private file {file} of {main}"), remedy));
     }
     let path = query("/secrets", &[("filters", &filter("label", &[&format!("{NAMESPACE}={main}")]))]);
     let existing = client.call("GET", &path, None).await?;
@@ -154,6 +189,35 @@ mod tests {
         {
             assert_eq!(live.contains(&Path::new("/x").join(path)), is_live, "{path}");
         }
+    }
+
+    #[test]
+    fn mounted_file_is_private_unless_git_tracks_it() {
+        let temporary = tempfile::tempdir().expect("a directory");
+        let top = temporary.path().canonicalize().expect("a path");
+        let root = top.join("shop");
+        for name in
+            "../outside .git/HEAD conf/a conf/edited conf/module/b secrets/.keep secrets/stripe data/rows env/.env".split(' ')
+        {
+            let path = root.join(name);
+            std::fs::create_dir_all(path.parent().expect("a parent")).and_then(|()| std::fs::write(path, "")).expect("written");
+        }
+        let tracked = TrackedFiles::read(&root, "H conf/a\0H conf/edited\0C conf/edited\0H conf/module\0H secrets/.keep\0");
+        let live = LiveFiles { written: vec![root.join("data")], tracked };
+        for (path, private) in [
+            ("conf", None),
+            ("conf/edited", None),
+            ("data", None),
+            ("missing", None),
+            ("secrets", Some("secrets/stripe")),
+            ("secrets/stripe", Some("secrets/stripe")),
+            ("../outside", Some("../outside")),
+        ] {
+            assert_eq!(live.private_file(&root.join(path)), private.map(|name| root.join(name)), "{path}");
+        }
+        std::fs::remove_dir_all(root.join(".git")).expect("removed");
+        let without_git = ["conf", "env"].map(|path| LiveFiles::default().private_file(&root.join(path)));
+        assert_eq!(without_git, [None, Some(root.join("env/.env"))]);
     }
 
     #[test]
