@@ -69,6 +69,12 @@ pub struct Backup {
     pub lock: Option<String>,
 }
 
+/// Returns the name under which a target has the dumps of a service.
+#[must_use]
+pub fn dump_name(service: &str) -> String {
+    format!("{service}.dump")
+}
+
 /// Returns the names of the volumes that backups contain, which may have placeholders. The files of others are not in a directory of Skep.
 pub fn volumes(container: &ContainerSpec) -> impl Iterator<Item = &str> {
     let is_plain = |mount: &&Mount| {

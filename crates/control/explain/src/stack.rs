@@ -3,7 +3,9 @@
 use skep_options::{SCALE_MAX, SCALE_MIN};
 use skep_types::directory::Unfit;
 use skep_types::stack::SHARED_PATHS_LABEL;
-use skep_types::stack_plan::{Interruption, NodeFiles, Notice, Obstacle, PlacementCause, Protection, Question, ServiceAction};
+use skep_types::stack_plan::{
+    Interruption, NodeFiles, Notice, Obstacle, PlacementCause, Protection, Question, ServiceAction, StackPlan,
+};
 
 const CHOOSE: &str = "with the constraint node.hostname==NAME";
 
@@ -15,6 +17,19 @@ fn files_text(files: &[NodeFiles]) -> String {
     files.iter().map(name).collect::<Vec<_>>().join(", ")
 }
 
+/// Describes all losses of a plan.
+#[must_use]
+pub fn questions(plan: &StackPlan) -> Vec<String> {
+    let returns = skep_plan::stack::risky_returns(plan).map(|spec| {
+        let (name, image) = (&spec.name, &spec.task.container.image);
+        format!(
+            "{name} returns to {image}, which may be unable to read its files if the present image has converted them. \
+             skep stack restore returns to a version together with its files"
+        )
+    });
+    plan.questions.iter().map(|(name, one)| question(name, one)).chain(returns).collect()
+}
+
 /// Describes a loss of the service with this name.
 #[must_use]
 pub fn question(name: &str, question: &Question) -> String {
@@ -22,6 +37,7 @@ pub fn question(name: &str, question: &Question) -> String {
         Question::Removed => format!("{name} is no longer in the file and will be removed"),
         Question::OtherMode => format!("{name} stops, and is created again with another mode"),
         Question::StopsMigration => format!("{name} is still running, and will be stopped before its end"),
+        Question::UnknownSpec => format!("{name} is not rolled back, because its settings at that time are no longer known"),
         Question::Unprotected(protection) => {
             let effect = match protection {
                 Protection::Login => "it will need no login",
@@ -47,7 +63,7 @@ pub fn question(name: &str, question: &Question) -> String {
              all checkouts: skep stack stop STACK, skep volume copy {used} STACK_data, and mount the volume data in the file"
         ),
         Question::OpenDatabase(port) => format!(
-            "{name} publishes {port}, the port of a database, on all addresses of the nodes, also if ufw denies it. Other services need \
+            "{name} publishes {port}, the port of a database, on all addresses of the nodes, unless their firewalls close it. Other services need \
              no published port. For programs on its host, write 127.0.0.1:{port}:{port}"
         ),
         Question::Bypass { host, port } => skep_options::hosts::bypass_text(name, host, *port),
@@ -78,7 +94,6 @@ pub fn notice(name: &str, notice: &Notice) -> String {
             format!("service {name} was added later and stays: `stack rollback --prune` or `service rm` removes it")
         }
         Notice::Migration => format!("job {name} does not run again, and its changes to data are not undone"),
-        Notice::Unknown => format!("service {name} is not changed, because its settings at that time are no longer known"),
         Notice::BuildMissing(image) => format!(
             "WARNING: {name} needs a build of {image} that no node reports. Unless a registry has it, the rollback fails: deploy the \
              files of that version instead"

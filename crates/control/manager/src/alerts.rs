@@ -19,7 +19,7 @@ use skep_types::control::{Code, ControlError, ControlRequest, ControlResponse};
 use skep_wire::ControlCall;
 use tokio::time::Instant;
 
-use crate::control::expiring_certificates;
+use crate::control::OwnCertificates;
 use crate::error::{WriteError, invalid, rpc};
 use crate::shared::Shared;
 use crate::{ingress, leader};
@@ -177,6 +177,7 @@ async fn deliver(shared: Arc<Shared>, webhook: Webhook, message: AlertMessage) {
 /// Looks for problems while this manager is the leader.
 pub(crate) async fn run(shared: &Arc<Shared>) {
     let mut took = Duration::ZERO;
+    let mut certificates = OwnCertificates::default();
     loop {
         let webhook = shared.store().alerts().and_then(|alerts| alerts.webhook.clone());
         let interval = webhook.as_ref().map_or(INTERVAL.1, |webhook| (webhook.delay / 4).clamp(INTERVAL.0, INTERVAL.1));
@@ -186,10 +187,12 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
             continue;
         }
         let (begin, now, nodes) = (Instant::now(), shared.clock.now(), shared.notices(&store));
-        let look = move || problems(&store, &Notices { nodes, certificates: expiring_certificates(&store, now) }, now);
+        let mut known = std::mem::take(&mut certificates);
+        let look = move || (problems(&store, &Notices { nodes, certificates: known.expiring(&store, now) }, now), known);
         let found = leader::compute(shared, NAME, look).await;
         // Without an answer, the problems are not over.
-        let Ok(found) = found else { continue };
+        let Ok((found, known)) = found else { continue };
+        certificates = known;
         took = begin.elapsed();
         let judged = shared.edit_alerts(|alerts| {
             report_incidents(alerts, &shared.store(), now);

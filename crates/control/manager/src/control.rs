@@ -33,7 +33,7 @@ pub(crate) use backup::{access as backup_access, keeper as backup_keeper, secret
 pub use cluster::{check_labels, shown};
 pub(crate) use file::add as add_file;
 pub(crate) use history::{changes as recorded_changes, needed_images, remove as record_removal};
-pub(crate) use hosts::{expiring_certificates, needs_dns_hook, status as entry_status};
+pub(crate) use hosts::{OwnCertificates, needs_dns_hook, status as entry_status};
 pub(crate) use lookup::{network as find_network, node as find_node, service as find_service, task as find_task};
 pub(crate) use moving::follow_constraints;
 pub(crate) use network::add as add_network;
@@ -75,6 +75,7 @@ pub(crate) async fn catch_up(shared: &Shared, request: &ControlRequest) -> Resul
 
 /// Answers a request. Must be called after [`catch_up`], or by [`crate::reads`].
 pub(crate) async fn answer(shared: &Shared, r: ControlRequest) -> Result<ControlResponse, ControlError> {
+    crate::deploys::survey_workers(shared, &r).await;
     let store = shared.store();
     match r {
         ControlRequest::GetCluster => cluster::get(&store),

@@ -2,6 +2,7 @@
 
 mod answers;
 mod follow;
+mod workers;
 mod writer;
 
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use self::answers::Baseline;
 pub use self::answers::Prober;
 pub(crate) use self::answers::watch_addresses;
 pub(crate) use self::follow::run;
+pub(crate) use self::workers::survey as survey_workers;
 use self::writer::BATCH_BYTES;
 pub(crate) use self::writer::Batch;
 use crate::control::DecisionError;
@@ -77,7 +79,8 @@ async fn advance(
         deploy::advance(&mut next, &mut batch, now);
         let (tables, mut transaction) = batch.into_parts();
         if store.deploy(stack).is_none_or(|old| **old != next) {
-            if next.record.state.is_final() {
+            // A deploy that has ended still records single workers.
+            if next.record.state.is_final() && store.deploy(stack).is_none_or(|old| old.record != next.record) {
                 stacks::store_versions(&tables, &next, &mut transaction);
             }
             let obsolete = store.deploys().filter(|old| deploy::is_obsolete(store, old, now));

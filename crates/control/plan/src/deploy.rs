@@ -34,6 +34,7 @@ use self::readiness::{Outlook, Readiness, Trouble};
 pub use self::revert::rolls_back;
 pub(crate) use self::trial::probe_of;
 pub use self::trial::{probe, trial};
+pub(crate) use self::upgrade::is_risky_return;
 use crate::slot::ended_on_its_own;
 
 /// Time for which a service may fail, unless its monitor period is longer. Many programs exit until their database is ready.

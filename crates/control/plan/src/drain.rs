@@ -110,6 +110,7 @@ pub(crate) fn replace(
     task: &Task,
     order: UpdateOrder,
 ) -> Option<TaskId> {
+    let order = crate::deploy::overlap::order(&draft.tables, service, order);
     // The previous replacement failed: wait for the restart delay.
     let failed = slot.tasks.iter().filter(|o| o.takes_over && o.status.state.is_terminal()).map(|o| o.status.timestamp).max();
     let delay = restart::policy(draft, service, task).delay;

@@ -81,9 +81,7 @@ fn advance(draft: &mut Draft<'_>, service: &Service) {
     let Some(service) = draft.tables.service(service.id).cloned() else { return };
     let config = if rollback { &service.spec.rollback } else { &service.spec.update };
     let mut config = config.clone().unwrap_or_default();
-    if crate::deploy::overlap::stops_first(&draft.tables, &service) {
-        config.order = UpdateOrder::StopFirst;
-    }
+    config.order = crate::deploy::overlap::order(&draft.tables, &service, config.order);
     let deadline = skep_options::deadline(&service.spec.labels);
     let update = Update { since: status.started_at, slots, config, deadline, rollback };
     update.adopt(draft, &service);

@@ -37,7 +37,7 @@ pub use self::effects::add_effects;
 pub use self::files::named_by;
 pub(crate) use self::protection::completed;
 pub use self::protection::only_protects;
-pub use self::questions::label_of;
+pub use self::questions::{label_of, risky_returns};
 pub use self::ties::simulate_adoption;
 use crate::deploy::runs_at_each_update;
 
@@ -98,8 +98,8 @@ pub fn plan(
             protection::plan(store, &mut services, &|spec| protection::is_of_up(store, spec), &mut plan);
             plan_services(store, &services, &mut plan);
             if !rollback::is_managed(history) {
-                // Docker's clients have deployed the stack, and they ask nothing.
-                plan.questions.clear();
+                // Docker's clients have deployed the stack, and they ask nothing about its specs.
+                plan.questions.retain(|(_, question)| *question == Question::UnknownSpec);
             }
         }
     }

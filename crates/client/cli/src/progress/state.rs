@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
+use crate::commands::stack::compare::has_schedule;
+
 /// Maximum number of slots with a row for each task; more would not fit on a screen.
 const MAX_ROWS: u64 = 20;
 /// Maximum length of an error text in a row.
@@ -179,8 +181,7 @@ pub(super) fn job_failure<'a>(service: &Value, tasks: &'a [Value]) -> Option<&'a
         Some(job) => job["TotalCompletions"].as_u64().unwrap_or(1),
         None => mode.get("GlobalJob").map(|_| 1)?,
     };
-    let runs_once =
-        policy.is_null() && skep_options::TRIGGERS.iter().any(|label| service["Spec"]["Labels"][*label].is_string());
+    let runs_once = policy.is_null() && has_schedule(&service["Spec"]);
     // Attempts without a limit only pause while a node accepts no tasks.
     if !runs_once && policy["Condition"] != "none" && policy["MaxAttempts"].as_u64().unwrap_or(0) == 0 {
         return None;

@@ -17,7 +17,7 @@ use skep_types::hosts::{HostOptions, HostPath};
 use skep_types::object::{Node, NodeState, Service};
 use skep_types::site::{EntryNode, EntryStatus, HostStatus, Issuer};
 use skep_types::spec::{PortConfig, Protocol, ServiceSpec};
-use skep_types::{ServiceId, Time, htpasswd};
+use skep_types::{FileId, ServiceId, Time, htpasswd};
 
 use self::sharing::SharedHosts;
 use self::warnings::Warnings;
@@ -198,14 +198,25 @@ fn expiry(store: &Store, host: &str, secret: &str, now: Time) -> Option<String> 
     certificates::own_expiry(host, secret, validity(store, secret)?, now)
 }
 
-/// Returns the services whose label names a certificate that has expired or soon will, each with the text for users.
-pub(crate) fn expiring_certificates(store: &Store, now: Time) -> BTreeMap<ServiceId, String> {
-    let named: BTreeMap<ServiceId, &str> = store.hosts().map(|(name, id)| (id, name.host.as_str())).collect();
-    let problem = |(id, host): (ServiceId, &str)| {
-        let secret = store.service(id)?.spec.labels.get(hosts::CERTIFICATE)?;
-        Some((id, expiry(store, host, secret, now)?))
-    };
-    named.into_iter().filter_map(problem).collect()
+/// The validity of the certificates that labels name, by their secret. The content of a secret never changes, and reading it checks a key.
+#[derive(Default)]
+pub(crate) struct OwnCertificates(BTreeMap<FileId, Option<(Time, Time)>>);
+
+impl OwnCertificates {
+    /// Returns the services whose label names a certificate that has expired or soon will, each with the text for users. Keeps only the
+    /// secrets that are in use.
+    pub(crate) fn expiring(&mut self, store: &Store, now: Time) -> BTreeMap<ServiceId, String> {
+        let named: BTreeMap<ServiceId, &str> = store.hosts().map(|(name, id)| (id, name.host.as_str())).collect();
+        let known = std::mem::take(&mut self.0);
+        let problem = |(id, host): (ServiceId, &str)| {
+            let secret = store.service(id)?.spec.labels.get(hosts::CERTIFICATE)?;
+            let file = store.file_by_name(FileKind::Secret, secret)?.id;
+            let read = || known.get(&file).copied().unwrap_or_else(|| validity(store, secret));
+            let times = (*self.0.entry(file).or_insert_with(read))?;
+            Some((id, certificates::own_expiry(host, secret, times, now)?))
+        };
+        named.into_iter().filter_map(problem).collect()
+    }
 }
 
 /// Returns all host names with the state of their certificates.

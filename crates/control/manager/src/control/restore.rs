@@ -61,7 +61,8 @@ pub(super) fn scheduled(store: &Store, volume: &str, flag: &str) -> Result<(Arc<
         Code::NotFound,
         match dumps.first().map(|user| &user.service.spec.name) {
             Some(name) => {
-                format!("the scheduled backups of {name} do not contain the files of {volume}: its dumps are {name}.dump")
+                let dumps = skep_options::backup::dump_name(name);
+                format!("the scheduled backups of {name} do not contain the files of {volume}: its dumps are {dumps}")
             }
             None => format!("no service has scheduled backups of {volume}: name their place with {flag} and --key"),
         },

@@ -57,10 +57,9 @@ impl Baseline {
         let store = shared.store();
         // The start of the deploy reports an invalid order.
         let steps = skep_plan::deploy::steps(&store, stack, order).unwrap_or_default();
-        let workers = overlap::candidates(&store, &steps).into_iter().map(|(service, task)| async move {
-            let request = ProbeRequest { host: String::new(), ports: Some(BTreeSet::new()), limit: SURVEY_LIMIT };
-            probe(shared, task, &request).await?.is_empty().then_some(service)
-        });
+        let workers = overlap::candidates(&store, &steps)
+            .into_iter()
+            .map(|(service, task)| async move { is_worker(shared, task).await?.then_some(service) });
         let (workers, baseline) =
             tokio::join!(join_all(workers), Self::of_answers(shared, answers::survey(&store, stack, &steps)));
         Self { workers: workers.into_iter().flatten().collect(), ..baseline }
@@ -93,6 +92,12 @@ impl Baseline {
             deploy.addresses.clone_from(&self.addresses);
         }
     }
+}
+
+/// True if a task listens on no port. `None` if its node does not answer.
+pub(super) async fn is_worker(shared: &Shared, task: TaskId) -> Option<bool> {
+    let request = ProbeRequest { host: String::new(), ports: Some(BTreeSet::new()), limit: SURVEY_LIMIT };
+    Some(probe(shared, task, &request).await?.is_empty())
 }
 
 async fn probe(shared: &Shared, task: TaskId, request: &ProbeRequest) -> Option<PortAnswers> {

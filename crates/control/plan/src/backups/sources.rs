@@ -118,7 +118,7 @@ pub fn sources(store: &Store, service: &Service, settings: &Backup) -> BTreeMap<
         // The command needs a container.
         let task = slots.first().and_then(|slot| slot.task).cloned();
         let node = task.as_ref().filter(|task| task.status.state == TaskState::Running).and_then(|task| task.node);
-        let name = format!("{}.dump", service.spec.name);
+        let name = backup::dump_name(&service.spec.name);
         return [(name.clone(), Source { task, node, claim: None, group: [name].into() })].into();
     }
     let mut found: BTreeMap<String, Source> = BTreeMap::new();

@@ -3,6 +3,7 @@
 //! | The new version has run on the files of its service | Result |
 //! |---|---|
 //! | with another image, and the failure is not its own | it stays |
+//! | with another image of a registry, and the user cancels | it stays, because only the plan of a rollback can ask |
 //! | otherwise | it is taken back, and returns if the previous version does not run |
 
 use std::sync::Arc;
@@ -10,11 +11,11 @@ use std::sync::Arc;
 use skep_state::Store;
 use skep_types::Time;
 use skep_types::deploy::{Deploy, DeployStep, StepChange, StepState};
-use skep_types::object::{Service, UpdateState};
+use skep_types::object::{Service, TaskState, UpdateState};
 use skep_types::spec::{FailureAction, RestartCondition, ServiceSpec, TaskSpec};
 
 use super::readiness::{self, Readiness};
-use super::upgrade::{has_same_image, is_built, is_upgrade};
+use super::upgrade::{has_same_image, is_built, is_risky_return, is_upgrade};
 use super::{ServiceWrite, ServiceWriter, add_error, is_gone, is_rolled_back, results, set_state};
 
 /// Facts about the whole deploy that decide what returns.
@@ -141,6 +142,12 @@ fn take_back(
             let runs =
                 readiness <= Readiness::Pending && !is_rolled_back(&service) && !spec.mode.is_job() && !spec.mode.is_stopped();
             let has_written = runs && spec.task.container.writes_files() && !situation.has_bad_build(previous, spec);
+            let is_on_request = step.error.is_empty() && situation.is_cancelled && !situation.is_being_removed;
+            if has_written && is_on_request && is_risky_return(previous, spec) && has_started(writer.tables(), &service) {
+                step.has_written = true;
+                add_error(step, &format!("{} keeps its new image. To take it back anyway, repeat the rollback", spec.name));
+                return Ok(StepState::Kept);
+            }
             let is_for_another = step.error.is_empty() && !situation.is_cancelled && !situation.is_being_removed;
             let stays = has_written && is_for_another && is_upgrade(previous, spec);
             if stays && step.state == StepState::Applied && readiness > Readiness::Stable {
@@ -152,6 +159,12 @@ fn take_back(
         }
         _ => Ok(StepState::Kept),
     }
+}
+
+/// True if the program of the present spec has begun to run.
+fn has_started(store: &Store, service: &Service) -> bool {
+    let mut tasks = store.tasks_of_service(service.id).filter(|task| task.revision == service.revision);
+    tasks.any(|task| task.running_since.is_some() || task.status.state == TaskState::Starting)
 }
 
 fn restore(step: &DeployStep, service: &Service, previous: &ServiceSpec, writer: &mut dyn ServiceWriter) -> Result<(), String> {

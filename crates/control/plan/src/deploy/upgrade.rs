@@ -10,6 +10,11 @@ pub(super) fn is_upgrade(old: &ServiceSpec, new: &ServiceSpec) -> bool {
     !has_same_image(&old.task, &new.task) && new.task.container.written_mounts().any(|mount| had(&mount.source))
 }
 
+/// True if only the user may decide to take an upgrade back. An application that the project builds usually reads its earlier files.
+pub(crate) fn is_risky_return(earlier: &ServiceSpec, present: &ServiceSpec) -> bool {
+    is_upgrade(earlier, present) && !is_built(present) && !present.mode.is_job()
+}
+
 /// True if no registry has the image of a service. It is then usually the application itself, and no database.
 pub(super) fn is_built(spec: &ServiceSpec) -> bool {
     spec.task.image_pin.is_some()

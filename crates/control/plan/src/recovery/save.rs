@@ -117,7 +117,7 @@ fn save_volumes(store: &Store, service: &Service, volumes: &mut BTreeMap<String,
     };
     if settings.dump.is_some() {
         let without = volumes.iter_mut().filter(|(name, one)| names.contains(*name) && one.backups == VolumeBackups::None);
-        without.for_each(|(_, one)| one.backups = VolumeBackups::Dumps(format!("{}.dump", service.spec.name)));
+        without.for_each(|(_, one)| one.backups = VolumeBackups::Dumps(backup::dump_name(&service.spec.name)));
         return names;
     }
     let is_of_swarm = super::target(store).is_some_and(|own| own.to == settings.to && own.secret == settings.secret);

@@ -4,9 +4,12 @@ use std::path::Path;
 
 use skep_options::{backup, hosts, protect, standby};
 use skep_state::Store;
+use skep_types::history::COMPOSE_LABEL;
 use skep_types::spec::{Mount, MountKind, PortConfig, Protocol, ServiceSpec};
 use skep_types::stack::IMAGE_VOLUME_LABEL;
 use skep_types::stack_plan::{PlannedDirectory, Protection, Question, StackPlan};
+
+use crate::deploy::is_risky_return;
 
 /// The usual ports of SQL Server, Oracle, etcd, MySQL, PostgreSQL, CouchDB, Redis, Neo4j, Cassandra, Elasticsearch, memcached,
 /// CockroachDB and MongoDB. Scanners try them on all public addresses, and several of these programs have no password by default.
@@ -40,6 +43,16 @@ pub(super) fn of(old: &ServiceSpec, new: &ServiceSpec) -> Vec<Question> {
         all.push(Question::OtherMode);
     }
     all
+}
+
+/// Returns the specs of a rollback whose images may be unable to read the present files. Docker's clients ask nothing, so only services of
+/// `skep up` count.
+pub fn risky_returns(plan: &StackPlan) -> impl Iterator<Item = &ServiceSpec> {
+    plan.services.iter().filter_map(|service| {
+        let present = &service.old.as_ref()?.spec;
+        let is_asked = plan.version.is_some() && present.task.container.labels.contains_key(COMPOSE_LABEL);
+        (is_asked && is_risky_return(&service.spec, present)).then_some(&service.spec)
+    })
 }
 
 /// Asks before services publish ports that give everyone access to their data. A port that is open already has been accepted.

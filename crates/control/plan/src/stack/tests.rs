@@ -13,13 +13,16 @@ use std::time::Duration;
 use skep_state::{Op, Transaction};
 use skep_types::deploy::DeployState;
 use skep_types::file::{FileKind, FileRef, FileSpec, StoredFile};
-use skep_types::history::{ChangeKind, STACK_LABEL};
+use skep_types::history::{COMPOSE_LABEL, ChangeKind, STACK_LABEL};
+use skep_types::image::ImagePin;
 use skep_types::object::{Meta, Network, Task, UpdateState, UpdateStatus};
 use skep_types::scale::ScaleStatus;
-use skep_types::spec::{Mount, MountKind, NetworkAttachmentSpec, NetworkSpec, RestartPolicy, ServiceMode, ServiceSpec};
+use skep_types::spec::{
+    Mount, MountKind, NetworkAttachmentSpec, NetworkSpec, RestartPolicy, ServiceMode, ServiceSpec, TaskSpec,
+};
 use skep_types::stack::{DIGEST_LABEL, KEY_LABEL, StackNetwork, StackVersion, VersionChange};
 use skep_types::stack_plan::{FileAction, Protection, StackFile};
-use skep_types::{FileId, NetworkId, ServiceId, TaskId, Time};
+use skep_types::{FileId, NetworkId, NodeId, ServiceId, TaskId, Time};
 
 use super::*;
 
@@ -273,6 +276,27 @@ fn rollback_creates_a_removed_network_again() {
 }
 
 #[test]
+fn rollback_asks_before_an_earlier_image_gets_the_files_of_a_later_one() {
+    let db = |image: &str| {
+        let mut spec = spec("db", image);
+        spec.task.container.mounts.push(volume("data", "/d"));
+        spec.task.container.labels.insert(COMPOSE_LABEL.to_owned(), "true".to_owned());
+        spec
+    };
+    let asks = |change: fn(&mut TaskSpec)| {
+        let mut present = db("postgres:17");
+        change(&mut present.task);
+        let all = history([version(1, Some(DeployState::Succeeded), &[(ChangeKind::Created, db("postgres:16"))])]);
+        risky_returns(&roll_back(&store_with(&[present]), &all, "1").unwrap()).count() == 1
+    };
+    assert!(asks(|_| {}));
+    assert!(!asks(|task| task.container.image = "postgres:16".to_owned()));
+    assert!(!asks(|task| task.container.mounts[0].read_only = true));
+    assert!(!asks(|task| task.image_pin = Some(ImagePin::new("build".to_owned(), NodeId(1), Time(0)))));
+    assert_eq!(risky_returns(&deploy(&store_with(&[db("postgres:16")]), files(&[db("postgres:17")]))).count(), 0);
+}
+
+#[test]
 fn rollback_defaults_to_previous_deploy() {
     let all = history([2, 4, 5].map(|number| version(number, None, &[(ChangeKind::Updated, spec("web", "1"))])));
     let store = store_with(&[spec("web", "1")]);
@@ -334,6 +358,9 @@ fn rollback_mixes_no_versions_and_names_later_services() {
     let store = store_with(&[spec("new", "1")]);
     assert!(roll_back(&store, &all, "1").unwrap_err().contains("settings of worker at that time are no longer known"));
     assert_eq!(roll_back(&store, &all, "2").unwrap().notices, [("new".to_owned(), Notice::AddedLater)]);
+    // The services of `stack deploy` have separate histories, so a part may return if the user agrees.
+    let separate = history([version(1, None, &[update("web", "1")]), version(2, None, &[update("worker", "2")])]);
+    assert!(roll_back(&store, &separate, "1").unwrap().questions.contains(&("worker".to_owned(), Question::UnknownSpec)));
 }
 
 #[test]

@@ -299,6 +299,37 @@ fn single_worker_without_a_listening_port_stops_first() {
 }
 
 #[test]
+fn single_worker_also_stops_first_in_an_update_and_a_drain() {
+    for (is_drain, is_worker) in [(false, true), (true, true), (false, false), (true, false)] {
+        let mut bed = Testbed::new(2);
+        bed.service_of(S, ordered("beat one overlaps compose").spec.unwrap());
+        // The latest deploy has ended, and was about other services.
+        let mut deploy = Deploy { stack: "shop".to_owned(), ..Deploy::default() };
+        deploy::end(&mut deploy, DeployState::Succeeded, bed.now);
+        (0..5).for_each(|_| bed.deploy_for_a_second(&mut deploy));
+        let old = bed.store.tasks().next().cloned().unwrap();
+        assert_eq!(deploy::overlap::candidates_on(&bed.store, old.node.unwrap()), [old.id]);
+        deploy::overlap::record(&mut deploy, "beat", is_worker);
+        let mut transaction = Transaction::new(bed.now, vec![], vec![]);
+        transaction.deploys.push(("shop".to_owned(), Some(Arc::new(deploy))));
+        bed.index += 1;
+        bed.apply(&transaction);
+        if is_drain {
+            bed.node(old.node.unwrap().0, |node| {
+                node.spec.availability = Availability::Drain;
+                node.spec.labels.insert(skep_options::DRAIN.to_owned(), "update".to_owned());
+            });
+        } else {
+            let spec = ordered("beat two overlaps compose").spec.unwrap();
+            ServiceWriter::write(&mut bed, ServiceWrite::Update(&spec)).unwrap();
+        }
+        bed.plan();
+        let started = bed.store.tasks().filter(|task| task.desired == TaskState::Running).count();
+        assert_eq!((bed.store.tasks().count(), started), (2, if is_worker { 0 } else { 2 }), "{is_drain} {is_worker}");
+    }
+}
+
+#[test]
 fn unchanged_service_that_fails_blocks_only_the_changes_that_wait_for_it() {
     let mut bed = Testbed::new(2);
     bed.deploy(&["db one nowhere", "web one", "report one"]);
@@ -326,6 +357,20 @@ fn users_can_cancel_remove_or_change_during_a_deploy() {
         }
         assert_eq!(bed.finish_deploy(&mut deploy).1, error);
         assert_eq!((deploy.record.state, bed.images().as_str()), (DeployState::Failed, images));
+    }
+}
+
+#[test]
+fn cancelled_deploy_keeps_a_new_image_that_has_started_on_its_files() {
+    for (db, seconds, is_kept) in [("db slow files", 10, true), ("db slow files", 0, false), ("db slow files built", 10, false)]
+    {
+        let mut bed = Testbed::new(2);
+        bed.deploy(&["db one files"]);
+        let mut deploy = bed.begin_deploy(&[db], &[]);
+        (0..seconds).for_each(|_| bed.deploy_for_a_second(&mut deploy));
+        deploy.is_cancelled = true;
+        assert_eq!(bed.finish_deploy(&mut deploy).1.contains("repeat the rollback"), is_kept, "{db} {seconds}");
+        assert_eq!(bed.store.service_by_name("db").unwrap().spec.task.container.image == "slow", is_kept);
     }
 }
 

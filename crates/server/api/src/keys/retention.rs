@@ -28,7 +28,7 @@ impl Backups {
         let to = get(backup::TO).trim_end_matches('/').to_owned();
         let names = match get(backup::DUMP).is_empty() {
             true => backup::volumes(&spec.task.container).map(str::to_owned).collect(),
-            false => vec![format!("{}.dump", spec.name)],
+            false => vec![backup::dump_name(&spec.name)],
         };
         (!to.is_empty() && !backup::is_off(&labels)).then(|| Self { to, names, keep: get(backup::KEEP) })
     }

@@ -150,7 +150,7 @@ fn check(stack: &str, plan: &StackPlan, accepted: Option<&[String]>) -> Handled<
         let text = format!("deploy stack {stack}: {setting} of the {kind} {name} cannot be changed: use another name");
         return Err(ApiError::invalid(text));
     }
-    let mut questions = view::questions(plan).into_iter();
+    let mut questions = skep_explain::stack::questions(plan).into_iter();
     match accepted.and_then(|accepted| questions.find(|question| !accepted.contains(question))) {
         Some(question) => Err(ApiError::new(
             Code::Conflict,

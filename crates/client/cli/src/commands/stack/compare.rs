@@ -26,9 +26,14 @@ pub fn changes(current: &Value, desired: &Value) -> Vec<SpecDifference> {
 
 const FIVE_SECONDS: i64 = 5_000_000_000;
 
+/// True for the spec of a job that runs at certain times, or after other jobs.
+pub(crate) fn has_schedule(spec: &Value) -> bool {
+    serde_json::from_value(spec["Labels"].clone()).is_ok_and(|labels| skep_options::has_schedule(&labels))
+}
+
 /// Normalizes a service spec: removes default values and sorts lists whose order has no meaning.
 fn normal(spec: &Value) -> Value {
-    let has_schedule = skep_options::TRIGGERS.iter().any(|label| spec["Labels"][*label].is_string());
+    let has_schedule = has_schedule(spec);
     let mut spec = spec.clone();
     let task = &mut spec["TaskTemplate"];
     // Updates keep this counter.

@@ -119,7 +119,7 @@ fn backup(volume: &NodeVolume, node: &Value, services: &[&Value]) -> Option<Stri
     let contains = |service: &Value| service["Backup"]["Volumes"][volume.name.as_str()]["Last"]["Node"] == *node;
     for service in services.iter().filter(|service| uses(service) || contains(service)) {
         let items = &service["Backup"]["Volumes"];
-        let dump = &items[format!("{}.dump", text(&service["Spec"]["Name"]))];
+        let dump = &items[skep_options::backup::dump_name(text(&service["Spec"]["Name"]))];
         let item = if dump.is_object() { dump } else { &items[volume.name.as_str()] };
         // After the task has moved, there are other files with this name.
         if !volume.in_use && item["Last"]["Node"] != *node {

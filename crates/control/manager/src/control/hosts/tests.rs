@@ -4,7 +4,6 @@
 use std::time::SystemTime;
 
 use skep_state::{Op, Transaction};
-use skep_types::FileId;
 use skep_types::file::FileSpec;
 use skep_types::object::Meta;
 use skep_types::site::{Issuer, Site, SiteCertificate};
@@ -45,6 +44,17 @@ fn secret(name: &str, data: String) -> Op {
     let (labels, data) = (Labels::new(), data.into_bytes().into());
     let spec = FileSpec { kind: FileKind::Secret, name: name.into(), labels, data, template: false, driver: None };
     Op::PutFile(Box::new(StoredFile { id: FileId(9), meta: Meta::default(), spec }))
+}
+
+#[test]
+fn own_certificate_is_read_once_and_forgotten_with_its_label() {
+    let mut tables = store(&[spec("web", &[(hosts::HOST, "app.test"), (hosts::PORT, "80"), (hosts::CERTIFICATE, "own")], &[])]);
+    tables.apply(2, &Transaction::new(Time(1), vec![], vec![secret("own", "no certificate".into())])).unwrap();
+    let mut known = OwnCertificates([(FileId(9), Some((Time(0), Time(6))))].into());
+    for _ in 0..2 {
+        assert!(known.expiring(&tables, Time(7))[&ServiceId(1)].contains("own has expired"));
+    }
+    assert!(known.expiring(&store(&[]), Time(7)).is_empty() && known.0.is_empty());
 }
 
 #[test]

@@ -1,9 +1,7 @@
 //! The nodes and defaults that the services of Compose files get.
 
 use proptest::prelude::*;
-use skep_types::NodeId;
 use skep_types::health::HealthConfig;
-use skep_types::history::COMPOSE_LABEL;
 use skep_types::object::{Node, NodeState};
 use skep_types::spec::{Availability, FailureAction, PortConfig, Protocol, PublishMode, Role, UpdateOrder};
 use skep_types::stack_plan::{FileFacts, GivenSetting, Interruption, NodeFiles, Obstacle, PathFact, PlacementCause};

@@ -1,12 +1,12 @@
 //! Directories that become volumes, and the standbys and backups that the settings of the swarm add.
 
 use skep_options::protect;
+use skep_types::OriginId;
 use skep_types::directory::{DirectoryId, HostDirectory, Unfit};
 use skep_types::object::{Cluster, Node};
 use skep_types::spec::ClusterSpec;
 use skep_types::stack_plan::{PlacementCause, PlannedDirectory};
 use skep_types::stamp::{NodeVolume, Stamp, VolumeFiles};
-use skep_types::{NodeId, OriginId};
 
 use super::compose::{carry_out, goal, service, swarm, ties};
 use super::*;
@@ -131,6 +131,15 @@ fn other_directory_is_used_only_with_consent() {
     assert!(matches!(&release.questions[..], [(_, Question::EarlierDirectory { used, .. })] if used == PATH));
     let moved = deploy(&store, project("/next", Ok(Some(id(7)))));
     assert_eq!((&*moved.directories[0].path, moved.has_services(), moved.questions), ("/next/data", false, vec![]));
+}
+
+#[test]
+fn directory_that_restored_tables_lack_is_left_to_the_user() {
+    let mut store = deployed(false);
+    edit_manager(&mut store, |node| node.volumes.clear());
+    write(&mut store, Op::PutCluster(Box::new(Cluster { restored_at: Some(Time(1)), ..crate::tests::cluster() })));
+    let plan = deploy(&store, project("/shop", Ok(Some(id(7)))));
+    assert_eq!((plan.directories.len(), ties(&plan)), (0, vec![None, None]));
 }
 
 #[test]

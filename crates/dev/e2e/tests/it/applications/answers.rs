@@ -105,17 +105,44 @@ volumes: {{uploads: }}"
     };
     let _ = shop.up(&file(200), "").ok();
     let name = shop.inside("shop_app", "hostname").ok();
-    std::thread::scope(|scope| {
-        let deploy = scope.spawn(|| shop.up(&file(500), ""));
-        while !deploy.is_finished() {
-            let workers = shop.skep("ps -q -f name=shop_beat").ok();
-            assert!(workers.lines().count() <= 1, "{workers}");
-            std::thread::sleep(Duration::from_millis(100));
-        }
-        deploy.join().expect("ended").fails("port 80 gives status 500");
-    });
+    let with_one_worker = |command: &(dyn Fn() -> skep_e2e::Run + Sync)| {
+        std::thread::scope(|scope| {
+            let change = scope.spawn(command);
+            while !change.is_finished() {
+                let workers = shop.skep("ps -q -f name=shop_beat").ok();
+                assert!(workers.lines().count() <= 1, "{workers}");
+                std::thread::sleep(Duration::from_millis(100));
+            }
+            change.join().expect("ended")
+        })
+    };
+    let _ = with_one_worker(&|| shop.skep("service update --quiet --force shop_beat")).ok();
+    with_one_worker(&|| shop.up(&file(500), "")).fails("port 80 gives status 500");
     await_version(&shop, "v200");
     assert_eq!(shop.inside("shop_app", "hostname").ok(), name);
+}
+
+#[test]
+fn files_outside_of_volumes_survive_a_crash_but_no_update() {
+    needs!();
+    let shop = Project::on(2);
+    let program = "echo start >> /starts; until rm /crash; do sleep 0.2; done; exit 1";
+    let file =
+        |mode: u8| format!("services: {{app: {{<<: *idle, command: [sh, -c, '{program}'], environment: {{MODE: {mode}}}}}}}");
+    let starts = |expected: usize| {
+        wait("the starts in the layer", || {
+            let found = shop.inside("shop_app", "cat /starts");
+            that(found.out.lines().count() == expected, found.out)
+        });
+    };
+    let _ = shop.up(&file(1), "").ok();
+    for expected in [2, 3] {
+        // The container may end before the command has answered.
+        let _ = shop.inside("shop_app", "touch /crash");
+        starts(expected);
+    }
+    let _ = shop.up(&file(2), "").ok();
+    starts(1);
 }
 
 #[test]
@@ -129,4 +156,14 @@ fn host_name_that_answers_with_errors_is_a_problem() {
         let why = shop.skep("why").out;
         that(why.contains("shop.test: most requests through manager get a status from 500"), why)
     });
+}
+
+#[test]
+fn deploy_waits_until_a_published_port_accepts_connections() {
+    needs!();
+    let shop = Project::on(1);
+    let file =
+        "services: {app: {<<: *idle, command: sh -c 'sleep 15; exec httpd -f -h /etc', ports: ['8080:80', '9229:9229']}}";
+    let shown = shop.up(file, "").ok();
+    assert!(shown.contains(":8080   404 in"), "{shown}");
 }

@@ -21,7 +21,7 @@ pub(super) fn plan(plan: &StackPlan) -> PlanView {
         let directory = plan.directories.iter().find(is_mounted).map(|directory| directory.node.to_string());
         PlannedService { placement: placements.remove(&one.spec.name).unwrap_or_default(), tie: view.tie.or(directory), ..view }
     };
-    let asked = questions(plan);
+    let asked = texts::questions(plan);
     let bypasses = plan.services.iter().flat_map(|service| skep_options::hosts::bypasses(&service.spec));
     let accepted: Vec<String> = bypasses.filter(|text| !asked.contains(text)).collect();
     PlanView {
@@ -43,10 +43,6 @@ pub(super) fn obstacles(plan: &StackPlan) -> impl Iterator<Item = ObstacleView> 
 
 pub(super) fn ending((object, name): &(StackObject, String)) -> ObjectChange {
     ObjectChange { kind: object.kind().to_owned(), name: name.clone(), action: ObjectAction::Remove }
-}
-
-pub(super) fn questions(plan: &StackPlan) -> Vec<String> {
-    plan.questions.iter().map(|(name, question)| texts::question(name, question)).collect()
 }
 
 pub(super) fn objects(plan: &StackPlan) -> Vec<ObjectChange> {
