@@ -284,6 +284,8 @@ pub enum Question {
     OtherMode,
     /// It is a migration that is still running.
     StopsMigration,
+    /// A rollback leaves it out, because its spec in the version is no longer known.
+    UnknownSpec,
     /// It loses a label that protects it.
     Unprotected(Protection),
     /// This path had a volume without a name, and gets a named one.
@@ -363,8 +365,6 @@ pub enum Notice {
     AddedLater,
     /// It is a migration, which a rollback does not run again.
     Migration,
-    /// Its spec in the version is no longer known.
-    Unknown,
     /// No node reports the build with this name that the version has.
     BuildMissing(String),
     /// `stack stop` has stopped it, and the goal does not have it.

@@ -4,6 +4,7 @@
 
 pub mod build;
 pub mod drain;
+mod interrupt;
 pub mod show;
 pub mod state;
 

@@ -23,55 +23,88 @@ pub(super) async fn stop_containers(docker: &Client, plan: &ImportPlan) -> Resul
     }
     let stops = join_all(ids.iter().map(async |id| docker.call("POST", &format!("/containers/{id}/stop"), None).await)).await;
     if let Some(error) = stops.into_iter().find_map(Result::err) {
-        start_containers(docker, &ids).await;
-        return Err(Failure::new(format!("stop a container in Docker: {error}: nothing was replaced")));
+        return Err(Failure::new(format!("stop a container in Docker: {error}\n{}", start_containers(docker, &ids).await)));
     }
     Ok(ids)
 }
 
-/// Starts containers in Docker again after a failure.
-pub(super) async fn start_containers(docker: &Client, ids: &[String]) {
+/// Starts containers in Docker again after a failure, and describes the result.
+async fn start_containers(docker: &Client, ids: &[String]) -> String {
+    let mut errors = String::new();
     for id in ids {
         if let Err(e) = docker.call("POST", &format!("/containers/{id}/start"), None).await {
-            warn(&format!("start container {id} in Docker again: {e}"));
+            errors += &format!("\nstart container {id} in Docker again: {e}");
         }
     }
+    if errors.is_empty() {
+        return "Docker was not replaced: its containers run again".to_owned();
+    }
+    format!("Docker was not replaced, but some of its containers do not run:{errors}")
 }
 
-fn systemctl(verb: &str) -> Result<(), String> {
-    let error = match Command::new("systemctl").arg(verb).args(UNITS).output() {
+fn systemctl(verb: &str, units: &[&str]) -> Result<(), String> {
+    let error = match Command::new("systemctl").arg(verb).args(units).output() {
         Ok(output) if output.status.success() => return Ok(()),
         Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
         Err(e) => e.to_string(),
     };
-    Err(format!("systemctl {verb} {}: {error}", UNITS.join(" ")))
+    Err(format!("systemctl {verb} {}: {error}", units.join(" ")))
 }
 
 /// Stops Docker. Docker still starts at the next boot, so that an interruption does not leave the host without containers.
 pub(super) fn stop_docker() -> Result<(), Failure> {
     let next = "stop it, then run this command again";
-    systemctl("stop").map_err(|error| Failure::new(format!("stop Docker: {error}: {next}")))
+    systemctl("stop", &UNITS).map_err(|error| Failure::new(format!("stop Docker: {error}: {next}")))
 }
 
 /// Starts Docker and its containers again after a failure, and describes the result.
 pub(super) async fn undo(docker: &Client, containers: &[String], is_running: bool) -> String {
-    let started = if is_running { Ok(()) } else { systemctl("start") };
+    let started = if is_running { Ok(()) } else { systemctl("start", &UNITS) };
     if let Err(e) = docker.ping().await {
         let cause = started.err().unwrap_or_else(|| e.to_string());
         return format!("Docker was not replaced, but it does not run. Start it again: {cause}");
     }
-    start_containers(docker, containers).await;
-    "Docker was not replaced: its containers run again".to_owned()
+    start_containers(docker, containers).await
 }
 
 /// Keeps Docker from starting at boot, and removes the bridges that have the same addresses as those of the migrated networks.
-pub(super) fn disable_docker(plan: &ImportPlan) {
-    match systemctl("disable") {
-        Ok(()) => warn("Stopped Docker. To go back: systemctl enable --now docker.socket docker"),
-        Err(error) => warn(&format!("{error}: see that Docker does not start at boot")),
-    }
+/// Returns a problem if Docker would start again: its containers would take their ports, and continue with their old files.
+pub(super) fn disable_docker(plan: &ImportPlan) -> Option<String> {
     for bridge in plan.items.iter().filter(|item| item.kind == ImportKind::Network).filter_map(|item| bridge(&item.original)) {
         // Missing if Docker has removed it, or if the network was never used.
         let _ = Command::new("ip").args(["link", "delete", &bridge]).output();
+    }
+    disable(systemctl)
+}
+
+fn disable(systemctl: impl Fn(&str, &[&str]) -> Result<(), String>) -> Option<String> {
+    let Err(error) = systemctl("disable", &UNITS) else {
+        warn("Stopped Docker. To go back: systemctl enable --now docker.socket docker");
+        return None;
+    };
+    let enabled: Vec<&str> = UNITS.into_iter().filter(|unit| systemctl("is-enabled", &[unit]).is_ok()).collect();
+    if enabled.is_empty() {
+        // Docker was uninstalled, or another init system starts it.
+        warn(&format!("{error}: see that Docker does not start at boot"));
+        return None;
+    }
+    Some(format!(
+        "{error}\nDocker would start with its old files at the next boot: run systemctl disable {}",
+        enabled.join(" ")
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn docker_that_stays_enabled_is_a_problem() {
+        let with_enabled = |unit: &str| {
+            disable(|verb, units| if verb == "is-enabled" && units == [unit] { Ok(()) } else { Err("no such unit".to_owned()) })
+        };
+        assert!(with_enabled("docker").is_some_and(|problem| problem.ends_with("run systemctl disable docker")));
+        assert_eq!(with_enabled("other"), None);
+        assert_eq!(disable(|_, _| Ok(())), None);
     }
 }

@@ -60,7 +60,7 @@ impl Run<'_> {
             return problems;
         }
         if self.is_replaced && problems.is_empty() {
-            replace::disable_docker(self.plan);
+            problems.extend(replace::disable_docker(self.plan));
             firewall::admit(&self.steps.skep).await;
         }
         if self.start && problems.iter().any(|problem| problem.starts_with("volume ")) {

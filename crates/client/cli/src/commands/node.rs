@@ -343,8 +343,8 @@ async fn update(app: &App, matches: &Matches) -> Result<u8, Failure> {
         if !may_drain(app, policy, &[&find(client, matches.arg(0)).await?], will_return).await? {
             return Ok(1);
         }
-    } else if matches.given("volumes") {
-        warn("WARNING: --volumes has no effect without --availability drain");
+    } else if matches.given("volumes") || matches.on("wait") {
+        check_without_drain(matches, &find(client, matches.arg(0)).await?)?;
     }
     if !matches.list("label-add").is_empty() || !matches.list("label-rm").is_empty() {
         let node = find(client, matches.arg(0)).await?;
@@ -357,13 +357,20 @@ async fn update(app: &App, matches: &Matches) -> Result<u8, Failure> {
     if matches.text("role") == Some("observer") {
         warn_about_two_managers(client).await;
     }
-    if matches.on("wait") {
-        if node["Spec"]["Availability"] == "drain" {
-            return drain::wait(app, &node).await;
-        }
-        warn("WARNING: --wait has no effect, because the node is not drained");
-    }
-    Ok(0)
+    if matches.on("wait") { drain::wait(app, &node).await } else { Ok(0) }
+}
+
+/// Rejects the options of a drain in an update that begins none. A script would take its success for an empty node.
+fn check_without_drain(matches: &Matches, node: &Value) -> Result<(), Failure> {
+    let stays_drained = !matches.given("availability") && node["Spec"]["Availability"] == "drain";
+    let flag = if matches.given("volumes") {
+        "volumes"
+    } else if matches.on("wait") && !stays_drained {
+        "wait"
+    } else {
+        return Ok(());
+    };
+    Err(Failure::new(format!("--{flag} has no effect without --availability drain. Nothing was changed")))
 }
 
 /// Label of a node. With the value `return`, tasks with volumes wait until the drained node is active again.
@@ -412,7 +419,7 @@ async fn roles(app: &App, matches: &Matches, role: &str) -> Result<u8, Failure> 
     if matches.on("wait") {
         tokio::select! {
             done = wait_for_role(app, changed, role) => done?,
-            _ = tokio::signal::ctrl_c() => print("Operation continuing in background.\n")?,
+            _ = tokio::signal::ctrl_c() => return Err(Failure::interrupted("The roles are still changing. To wait for that, repeat the command")),
         }
     }
     Ok(0)
@@ -497,6 +504,19 @@ mod tests {
             })
         };
         vec![node("b10", "host10", false), node("a2", "host2", true)]
+    }
+
+    #[test]
+    fn options_of_a_drain_need_one() {
+        let is_accepted = |options: &str, availability: &str| {
+            let words: Vec<String> = format!("node update {options} a").split(' ').map(str::to_owned).collect();
+            let (_, matches) = crate::commands::parse(&words).unwrap();
+            check_without_drain(&matches, &json!({"Spec": {"Availability": availability}})).is_ok()
+        };
+        assert!(is_accepted("--wait", "drain"));
+        assert!(!is_accepted("--wait --label-add skep.drain=return", "active"));
+        assert!(!is_accepted("--wait --availability pause", "drain"));
+        assert!(!is_accepted("--volumes move", "drain"));
     }
 
     #[test]

@@ -12,7 +12,7 @@ use crate::app::{App, Failure};
 use crate::client::query;
 use crate::commands::node::volumes::forecast;
 use crate::options::filter;
-use crate::output::{print, warn};
+use crate::output::warn;
 
 /// Interval between two queries of the node's tasks.
 const POLL: Duration = Duration::from_millis(200);
@@ -36,11 +36,13 @@ fn drained(tasks: &[Value]) -> String {
 /// Waits until a node can be switched off. Ctrl-C stops the wait, but the node is still drained.
 ///
 /// # Errors
-/// Fails if the daemon cannot be reached.
+/// Fails if the daemon cannot be reached, and after Ctrl-C: a script must not go on to switch the node off.
 pub async fn wait(app: &App, node: &Value) -> Result<u8, Failure> {
     let client = app.client().await?;
     let path = query("/tasks", &[("filters", &filter("node", &[node["ID"].as_str().unwrap_or_default()]))]);
     let mut screen = Screen::new(false);
+    // Created before the loop, so that Ctrl-C is also noticed during a query.
+    let mut interrupted = std::pin::pin!(tokio::signal::ctrl_c());
     loop {
         let active_tasks = active_tasks(&client.get_as::<Vec<Value>>(&path).await?);
         let (row, pause) = if active_tasks > 0 {
@@ -60,9 +62,9 @@ pub async fn wait(app: &App, node: &Value) -> Result<u8, Failure> {
         screen.rows(&[row])?;
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
-            _ = tokio::signal::ctrl_c() => {
-                print("Operation continuing in background.\n")?;
-                return Ok(0);
+            _ = &mut interrupted => {
+                screen.end()?;
+                return Err(Failure::interrupted("The node is still draining. To wait for the end, repeat the command"));
             }
         }
     }

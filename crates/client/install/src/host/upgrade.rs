@@ -193,9 +193,24 @@ pub(super) async fn upgrade(app: &App, matches: &Matches) -> Result<u8, Failure>
                 print(&format!("  {}\n", printable(&backup)))?;
             }
         }
-        Ok(0)
+        Ok(())
     };
-    finish_steps(&stop, all).await?
+    finish_steps(&stop, all).await??;
+    let behind = left_behind(&members.nodes, &chosen);
+    if matches.args().is_empty() && !behind.is_empty() {
+        let remedy = "repeat the command with the --package for their architecture";
+        return Err(Failure::new(format!(
+            "The upgrade is not complete: {} still run another version: {remedy}",
+            behind.join(", ")
+        )));
+    }
+    Ok(0)
+}
+
+/// Returns the names of the nodes that were not chosen, and lack this release.
+fn left_behind<'a>(nodes: &'a [Value], chosen: &[Value]) -> Vec<&'a str> {
+    let lacks_release = |node: &Value| node["Description"]["Engine"]["EngineVersion"] != env!("CARGO_PKG_VERSION");
+    nodes.iter().filter(|node| !chosen.contains(node) && lacks_release(node)).map(member::name).collect()
 }
 
 /// Upgrades one host. Returns the result, and a sentence about the backup that a manager has made.
@@ -296,6 +311,19 @@ mod tests {
             [env!("CARGO_PKG_VERSION"), "0.2.0", concat!(env!("CARGO_PKG_VERSION"), "1")].map(accepts),
             [true, false, false]
         );
+    }
+
+    #[test]
+    fn hosts_of_another_architecture_are_left_behind_until_they_have_the_release() {
+        let node = |name: &str, machine: &str, version: &str| {
+            let description =
+                json!({"Hostname": name, "Platform": {"Architecture": machine}, "Engine": {"EngineVersion": version}});
+            json!({"Description": description, "Status": {"State": "ready"}})
+        };
+        let previous = skep_types::migrations::PREVIOUS.version;
+        let nodes =
+            [node("a", "x86_64", previous), node("b", "aarch64", previous), node("c", "aarch64", env!("CARGO_PKG_VERSION"))];
+        assert_eq!(left_behind(&nodes, &select(&nodes, &[], Some("x86_64")).unwrap()), ["b"]);
     }
 
     #[test]

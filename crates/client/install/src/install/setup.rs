@@ -26,6 +26,13 @@ pub(super) async fn install(_: &App, matches: &Matches) -> Result<u8, Failure> {
     if matches.on("as-docker") {
         docker::check()?;
     }
+    let hosts = if matches.on("as-docker") { docker::hosts() } else { Vec::new() };
+    let mut options = Vec::from_iter(matches.text("group").map(|group| ("--group", group)));
+    options.extend(hosts.iter().map(|(name, host)| (*name, host.as_str())));
+    let has_systemd = systemd::is_running();
+    if has_systemd {
+        unit::check(Path::new(unit::UNIT), &options)?;
+    }
     let client = daemon();
     let was_running = client.ping().await.is_ok();
     // An installation must be able to replace a daemon that does not work.
@@ -41,9 +48,8 @@ pub(super) async fn install(_: &App, matches: &Matches) -> Result<u8, Failure> {
     }
     // A new binary or unit takes effect with a restart.
     let mut is_outdated = changes.0 > 0;
-    let has_systemd = systemd::is_running();
     if has_systemd {
-        is_outdated |= install_unit(program, matches, &mut changes)?;
+        is_outdated |= install_unit(program, &options, &mut changes)?;
     }
     if matches.on("as-docker") {
         docker::link(&mut changes)?;
@@ -93,19 +99,15 @@ fn install_program(changes: &mut Changes) -> Result<&'static str, Failure> {
 }
 
 /// Writes the unit. Returns true if it has changed.
-fn install_unit(program: &str, matches: &Matches, changes: &mut Changes) -> Result<bool, Failure> {
-    let hosts = if matches.on("as-docker") { docker::hosts() } else { Vec::new() };
-    let group = matches.text("group").map(|group| ("--group", group));
-    let options: Vec<(&str, &str)> = group.into_iter().chain(hosts.iter().map(|(name, host)| (*name, host.as_str()))).collect();
+fn install_unit(program: &str, options: &[(&str, &str)], changes: &mut Changes) -> Result<bool, Failure> {
     if program == PACKAGED && options.is_empty() && !Path::new(unit::UNIT).exists() {
         // The unit of the package is complete.
         return Ok(false);
     }
-    match unit::install(Path::new(unit::UNIT), program, &options)? {
+    match unit::install(Path::new(unit::UNIT), program, options)? {
         UnitOutcome::Unchanged => return Ok(false),
         UnitOutcome::Foreign => {
-            let ignored = if options.is_empty() { "" } else { ". Add the options to its command line yourself" };
-            warn(&format!("{} is not from Skep and stays as it is{ignored}", unit::UNIT));
+            warn(&format!("{} is not from Skep and stays as it is", unit::UNIT));
             return Ok(false);
         }
         UnitOutcome::Written => changes.add(&format!("Installed {}", unit::UNIT))?,

@@ -53,6 +53,23 @@ fn text(program: &str, existing: &str, more: &[(&str, &str)]) -> String {
     TEXT.replace(DAEMON, &command)
 }
 
+/// Fails if the unit at `path` belongs to the administrator and lacks one of these options, because [`install`] could not add it.
+pub(super) fn check(path: &Path, more: &[(&str, &str)]) -> Result<(), Failure> {
+    let existing = fs::read_to_string(path).unwrap_or_default();
+    if existing.is_empty() || is_own(&existing) {
+        return Ok(());
+    }
+    let words: Vec<&str> =
+        existing.split(|c: char| c.is_whitespace() || "=\"\\".contains(c)).filter(|word| !word.is_empty()).collect();
+    let lacking = more.iter().filter(|(name, value)| !words.windows(2).any(|pair| pair == [*name, *value]));
+    let lacking: Vec<String> = lacking.map(|(name, value)| format!("{name} {value}")).collect();
+    if lacking.is_empty() {
+        return Ok(());
+    }
+    let (path, options) = (path.display(), lacking.join(" "));
+    Err(Failure::new(format!("{path} is not from Skep: add {options} to its command line, or delete it. Nothing was changed")))
+}
+
 /// Result of [`install`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum UnitOutcome {
@@ -96,5 +113,9 @@ mod tests {
         assert_eq!(install(&[]), UnitOutcome::Unchanged);
         fs::write(&path, "[Service]\nExecStart=/opt/skep daemon\n").unwrap();
         assert_eq!((install(&[("--group", "a")]), command()), (UnitOutcome::Foreign, String::new()));
+        assert!(check(&path, &[("--group", "a")]).unwrap_err().message.contains("add --group a to its command line"));
+        assert_eq!(check(&path, &[]), Ok(()));
+        fs::write(&path, "[Service]\nExecStart=/opt/skep daemon \\\n  --group=a\n").unwrap();
+        assert_eq!(check(&path, &[("--group", "a")]), Ok(()));
     }
 }

@@ -7,7 +7,7 @@ use skep_types::deploy::DeployState;
 use skep_types::history::STACK_LABEL;
 use skep_types::spec::ServiceSpec;
 use skep_types::stack::{Stack, StackNetwork, StackVersion};
-use skep_types::stack_plan::{Notice, StackPlan, StackService};
+use skep_types::stack_plan::{Notice, Question, StackPlan, StackService};
 
 use super::compare::{self, PROTECTION, RESTARTS};
 use super::versions;
@@ -59,7 +59,7 @@ pub(super) fn select(
                  deploy, or run `skep up` with the files of that version"
             ));
         } else {
-            plan.notices.push((name.to_owned(), Notice::Unknown));
+            plan.questions.push((name.to_owned(), Question::UnknownSpec));
         }
     }
     Ok(services)

@@ -2,6 +2,7 @@
 
 mod answers;
 mod backups;
+mod exit_codes;
 mod images;
 mod keys;
 mod one_host;

@@ -37,8 +37,8 @@ pub(super) async fn rebalance(app: &App, matches: &Matches) -> Result<u8, Failur
                 Err(e) => failed.push(Failure::new(format!("{name}: {}", e.message))),
             },
             _ = &mut interrupted => {
-                print(&format!("Operation continuing in background.\nUse `{} service ps {name}` to check progress.\n", app.program))?;
-                break;
+                failed.iter().for_each(|failure| warn(&failure.message));
+                return Err(Failure::interrupted(&format!("The tasks continue to move: see `{} service ps {name}`", app.program)));
             }
         }
     }

@@ -35,6 +35,9 @@ pub async fn deploy(app: &App, matches: &Matches) -> Result<u8, Failure> {
         prunes: matches.on("prune"),
     };
     let mut stack = source::stack(&app.program, matches, name)?;
+    if app.program != "docker" {
+        Failure::all(stack.services.iter().filter_map(misplaced_labels).collect())?;
+    }
     check_addresses(app, &stack).await?;
     host_port::add_host_ports(app, &mut stack).await?;
     if !matches.given("detach") && !matches.given("wait") {
@@ -52,6 +55,19 @@ pub async fn deploy(app: &App, matches: &Matches) -> Result<u8, Failure> {
         return Ok(0);
     }
     wait(app, app.client().await?, changed_services, matches.on("quiet")).await
+}
+
+/// Returns the error for a service whose containers have labels of Skep that it lacks. It would run without its password or its backups.
+fn misplaced_labels(service: &StackService) -> Option<Failure> {
+    let StackService { position, key, body, .. } = service;
+    let labels = body["TaskTemplate"]["ContainerSpec"]["Labels"].as_object()?.keys().map(String::as_str);
+    let lost: Vec<&str> = labels.filter(|label| label.starts_with("skep.") && body["Labels"][*label].is_null()).collect();
+    (!lost.is_empty()).then(|| {
+        Failure::new(format!(
+            "{position}: service {key}: move {} to deploy.labels, or use skep up. Nothing was changed",
+            lost.join(", ")
+        ))
+    })
 }
 
 /// Fails if a port has an address, and the daemon would ignore it.

@@ -25,19 +25,10 @@ const OUTAGE: Duration = Duration::from_secs(60);
 const FIRST_LOGIN: Duration = Duration::from_secs(4);
 /// Time without an event after which the services that are starting are named.
 const SILENCE: Duration = Duration::from_secs(30);
-/// Exit code after Ctrl-C.
-const INTERRUPTED: u8 = 130;
 /// Max bytes of the name of a user, as in `useradd`.
 const MAX_USER: usize = 32;
 /// Lines of the log to show if a service fails.
 const LOG_LINES: &str = "20";
-
-impl Failure {
-    /// Returns a failure after which a command goes on, or else the error of Ctrl-C.
-    pub(crate) fn unless_interrupted(self) -> Result<Self, Self> {
-        if self.code == INTERRUPTED { Err(self) } else { Ok(self) }
-    }
-}
 
 /// The deploy of a stack.
 pub(crate) struct ManagedDeploy<'a> {
@@ -217,7 +208,7 @@ impl<'a> ManagedDeploy<'a> {
     pub(crate) async fn follow(&self, deploy: DeployView, is_quiet: bool) -> Result<DeployView, Failure> {
         let continues = || format!("The managers continue the deploy. {}", self.remedies());
         tokio::select! {
-            Ok(()) = tokio::signal::ctrl_c() => Err(Failure::with_code(INTERRUPTED, format!("Interrupted. {}", continues()))),
+            Ok(()) = tokio::signal::ctrl_c() => Err(Failure::interrupted(&continues())),
             result = self.print_events(deploy, is_quiet) => result.map_err(|e| Failure::new(format!("{}\n{}", e.message, continues()))),
         }
     }

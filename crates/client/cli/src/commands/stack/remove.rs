@@ -36,7 +36,7 @@ pub async fn rm(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let mut failures = Vec::new();
     for name in matches.args() {
         if let Err(e) = remove_stack(client, name, !super::should_wait(matches)).await {
-            failures.push(e);
+            failures.push(e.unless_interrupted()?);
         }
     }
     Failure::all(failures)
@@ -134,10 +134,12 @@ fn is_active(task: &Value, services: &[Value]) -> bool {
 
 /// Waits until all tasks of removed services have ended.
 pub(crate) async fn wait_until_stopped(client: &Client, services: &[Value]) -> Result<(), Failure> {
+    // Created before the loop, so that Ctrl-C is also noticed during a query.
+    let mut interrupted = std::pin::pin!(tokio::signal::ctrl_c());
     while count_active(client, services).await? > 0 {
         tokio::select! {
             () = tokio::time::sleep(POLL) => {}
-            _ = tokio::signal::ctrl_c() => return print("Operation continuing in background.\n"),
+            _ = &mut interrupted => return Err(Failure::interrupted("The services are removed, but their tasks are still stopping")),
         }
     }
     Ok(())

@@ -50,9 +50,6 @@ pub(super) async fn all(
     if matches.on("no-build") || builds.is_empty() {
         return Ok(Vec::new());
     }
-    for build in builds {
-        warn_about_private_files(app, build);
-    }
     let engine = match matches.on("build-here") {
         true => Some(send::local_engine(app, matches.text("from")).await?),
         false => None,
@@ -244,14 +241,6 @@ fn words(build: &ServiceBuild) -> Vec<String> {
 /// Returns some files that a build gets, and for which `is_private` is true.
 pub(super) fn private_files(app: &App, build: &ServiceBuild, is_private: &dyn Fn(&Path) -> bool) -> Vec<PathBuf> {
     build::private_files(app, &words(build), build.dockerfile.as_deref(), is_private).unwrap_or_default()
-}
-
-/// Warns about secrets that would reach all nodes with the image.
-fn warn_about_private_files(app: &App, build: &ServiceBuild) {
-    for path in private_files(app, build, &build::private::is_private) {
-        let (path, service) = (path.display(), &build.service);
-        warn(&format!("WARNING: {path} may become part of the image of {service}: add it to .dockerignore, and use a secret"));
-    }
 }
 
 /// Returns the ID of the image.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
-use skep_compose::{Stack, StackService};
+use skep_compose::{PullPolicy, Stack, StackService};
 use skep_own_api::plan::{FilesBody, ObstacleView, PlanView, StackBody};
 
 use super::mounts::mounts;
@@ -82,10 +82,13 @@ pub(super) async fn plan(
         planned.plan.fixed.iter().map(|one| (fixed_text(stack, one), one.affects_tasks)).collect();
     for (image, cause) in lookups.images.iter().filter_map(|(image, found)| Some((image, found.as_ref().err()?))) {
         let login = if sends_credentials { "skep login" } else { "--with-registry-auth" };
-        let text = format!(
-            "could not look up the image {image}, so services that already run it keep their version: {cause}. If it is private, use {login}"
-        );
-        problems.push((text, matches.text("pull") == Some("always")));
+        // As in Compose, a pull that was requested must succeed. Otherwise a pipeline would report the old version as deployed.
+        let is_requested = stack.services.iter().any(|one| one.image == *image && one.pull == PullPolicy::Always);
+        let remedy = if is_requested { ". To keep the versions that run, use --pull missing" } else { "" };
+        problems.push((
+            format!("could not look up the image {image}: {cause}. If it is private, use {login}{remedy}"),
+            is_requested,
+        ));
     }
     problems.extend(missing_volumes(app, stack, before).await?.into_iter().map(|text| (text, true)));
     for ObstacleView { service, text } in &planned.plan.obstacles {

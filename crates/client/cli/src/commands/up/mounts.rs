@@ -231,7 +231,7 @@ fn read_only_question(service: &str, file: &str) -> String {
 }
 
 /// Returns a path as seen from the project, so that each checkout finds the same volume.
-fn relative(path: &Path, directory: &Path) -> String {
+pub(super) fn relative(path: &Path, directory: &Path) -> String {
     let steps = directory.ancestors().enumerate().find_map(|(up, base)| Some((up, path.strip_prefix(base).ok()?)));
     steps
         .map(|(up, rest)| format!("{}{}", "../".repeat(up), with_slashes(rest).display()))

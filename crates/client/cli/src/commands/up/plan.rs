@@ -145,6 +145,7 @@ fn fields(changes: &[SpecDifference]) -> BTreeSet<String> {
         (Some((_, protect::ADDED)), _) => "protection".to_owned(),
         (Some((_, send::DIGEST | send::SOURCES)), _) => "files".to_owned(),
         (Some((_, sources::ARGUMENTS)), _) => "build arguments".to_owned(),
+        (Some((_, super::private::ACCEPTED)), _) => "image".to_owned(),
         (Some((_, skep_types::stack::STOPPED_LABEL)), _) => "starts again".to_owned(),
         (Some((_, label)), _) => format!("label {}{label}", if change.new.is_none() { "-" } else { "" }),
         (None, Some(variable)) => format!("env {variable}"),

@@ -75,8 +75,8 @@ fn image_that_its_registry_refuses_is_reported_and_still_moves() {
         .ok();
     drop(registry);
     let _registry = Registry::start(&empty, address.parse().expect("an address"));
-    let run = shop.skep("up");
-    assert!(run.code == 0 && run.err.contains("could not look up the image") && !run.out.contains("up to date"), "{run:?}");
+    shop.skep("up").fails("could not look up the image");
+    let _ = shop.skep("up --pull missing").ok();
     shop.skep("up --pull always").fails("could not look up the image");
 
     let node = shop.node("shop_web");

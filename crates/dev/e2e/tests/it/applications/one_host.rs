@@ -67,7 +67,7 @@ volumes: {media: }";
     assert!(shop.skep("up").ok().contains("is up to date"));
 
     let file = "services:\n  a: {<<: *idle, volumes: [/a]}\n  b: {<<: *idle, volumes: [/b]}\n  c: {<<: *idle, volumes: [/c]}";
-    let run = shop.up(file, "blog");
+    let run = shop.up(file, "-p blog");
     assert!(run.code == 0 && run.err.contains("For a standby, add the label skep.volume.copies: 2"), "{run:?}");
     let node = shop.node("blog_a");
     assert_eq!([shop.node("blog_b"), shop.node("blog_c")], [node.as_str(); 2]);

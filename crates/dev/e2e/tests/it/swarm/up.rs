@@ -62,7 +62,7 @@ fn up_builds_and_deploys_and_status_names_the_host_that_must_not_fail() {
     assert_eq!(bed.api("manager", "GET", "/services", None), Ok(Value::Array(Vec::new())));
     assert!(!bed.log("manager").contains("fetch manifest"), "the image that up builds was looked up in a registry");
 
-    // Only files that the Dockerfile copies are worth a warning.
+    // Only files that the Dockerfile copies are worth a question.
     write("web/.env", "PASSWORD=1");
     let first = up(&bed, &shop, &[]);
     assert!(first.err.contains("WARNING: if manager fails, shop_db waits: ") && !first.err.contains(".env"), "{first:?}");
@@ -88,14 +88,12 @@ fn up_builds_and_deploys_and_status_names_the_host_that_must_not_fail() {
     write("compose.yaml", FILE);
     write("web/index.html", "goodbye ");
     write("web/Dockerfile", &DOCKERFILE.replace("COPY index.html", "COPY ."));
+    up(&bed, &shop, &[]).fails("shop_web: web/.env may become part of its image");
     let load = Load::start(&[bed.address("manager")], 8080, 2, Duration::from_millis(20));
-    let changed = up(&bed, &shop, &[]);
+    let changed = up(&bed, &shop, &["--yes"]);
     let tally = load.stop();
     assert!(tally.answered > 0 && tally.failed == 0, "{:#?}", tally.failures);
-    assert!(
-        changed.err.contains("web/.env may become part of the image of web") && !changed.err.contains("fails"),
-        "{changed:?}"
-    );
+    assert!(changed.err.contains("web/.env may become part of its image") && !changed.err.contains("fails"), "{changed:?}");
     let changed = changed.ok();
     assert!(changed.contains("~ service shop_web   image, 2 tasks are replaced"), "{changed}");
     assert_eq!(bed.running("manager", "shop_db"), database);
