@@ -101,6 +101,9 @@ pub struct Cluster {
     /// The holders of these records.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub lost_holders: BTreeMap<NodeId, LostHolder>,
+    /// Time at which the tables were last restored from a backup. They lack the volumes that were created between the two.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored_at: Option<Time>,
     /// The tunnel between the nodes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tunnel: SwarmTunnel,
@@ -213,6 +216,9 @@ pub struct NodeDescription {
     /// The largest data on a disk that is almost full. Empty otherwise.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub disk_warning: String,
+    /// Services of `skep up` whose running tasks have written much outside of volumes. These files exist only on this node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub large_layers: Vec<String>,
     /// Problems with which the node continues: changes that it has not applied, and damaged files. Empty if there are none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub warning: String,

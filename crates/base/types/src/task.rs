@@ -223,6 +223,9 @@ pub struct Task {
     /// Names of the containers whose namespaces the task joins. It is replaced together with their tasks.
     #[serde(default, skip_serializing_if = "<[String]>::is_empty")]
     pub joins: Box<[String]>,
+    /// The earlier task whose writable layer this one continues with, if both are on one node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inherits: Option<TaskId>,
 }
 
 /// The node with the files of a task's volumes: an earlier task of the same slot ran there.
@@ -239,6 +242,17 @@ pub struct VolumeHome {
     /// An operator has chosen this node. A task on another node moves there.
     #[serde(default)]
     pub is_chosen: bool,
+    /// The node comes from a backup of the swarm, and the files may have moved since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unconfirmed: bool,
+}
+
+impl VolumeHome {
+    /// Returns a home without earlier files, which no operator has chosen.
+    #[must_use]
+    pub fn new(node: NodeId, since: Time) -> Self {
+        Self { node, since, left: None, is_chosen: false, is_unconfirmed: false }
+    }
 }
 
 /// Identifies a slot of a service: a number, or the node id for global services and jobs. All slots of a service are of
@@ -290,6 +304,7 @@ impl Task {
             home: None,
             volumes: None,
             joins: Box::default(),
+            inherits: None,
         }
     }
 

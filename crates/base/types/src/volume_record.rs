@@ -141,6 +141,9 @@ pub enum Remedy {
         node: NodeId,
         /// The node lacks this volume or one that is tied to it, which then starts empty.
         empty: bool,
+        /// As far as the managers know, no node has newer files.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_newest: bool,
     },
     /// Remove a constraint that separates a service from its files.
     RemoveConstraint {

@@ -74,6 +74,9 @@ pub(crate) fn remedy(remedy: &Value, service: &Value, names: &Names) -> Option<S
         "use" if remedy["Empty"] == true => {
             format!("To start on {node} with empty volumes where it has none: skep volume use --empty {volume} {node}")
         }
+        "use" if remedy["IsNewest"] == true => {
+            format!("To continue with the newest files in the swarm, on {node}: skep volume use {volume} {node}")
+        }
         "use" => format!("To continue with the files that {node} has, which may be old: skep volume use {volume} {node}"),
         "remove-constraint" => {
             let (service, constraint) = (text(remedy, "/Service"), text(remedy, "/Constraint").replace('\'', "'\\''"));

@@ -248,7 +248,9 @@ impl Manager {
             entry_nodes: Vec::new(),
             lost_volumes: Vec::new(),
             lost_holders: BTreeMap::new(),
-            tunnel: Default::default(),
+            restored_at: None,
+            // No node can join before the guard. The leader ends it for the setting `never`.
+            tunnel: skep_types::underlay::SwarmTunnel { guards_public_links: true, ..Default::default() },
             way_in: Box::default(),
             recovery: None,
             tls: TlsInfo::default(),

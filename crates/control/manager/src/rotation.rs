@@ -224,6 +224,7 @@ pub(crate) mod tests {
             entry_nodes: Vec::new(),
             lost_volumes: Vec::new(),
             lost_holders: Default::default(),
+            restored_at: None,
             tunnel: Default::default(),
             way_in: Box::default(),
             recovery: None,

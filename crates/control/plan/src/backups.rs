@@ -297,11 +297,6 @@ fn is_before_first_task(source: &Source) -> bool {
         && source.task.as_ref().is_some_and(|task| task.status.state < TaskState::Running)
 }
 
-/// True if another node may have newer files than those of a source. A backup of the older ones would pass for the latest one.
-fn may_be_outdated(store: &Store, source: &Source) -> bool {
-    source.group.iter().filter_map(|name| store.volume(name)).any(|record| volume::is_disputed(store, record))
-}
-
 /// Begins the attempt that has waited longest, if its node can make it.
 fn begin(
     store: &Store,
@@ -316,7 +311,12 @@ fn begin(
         let node = store.node(source.node?).filter(|node| node.state == NodeState::Ready)?;
         // Retention could delete the backup that is being restored.
         let is_free = !source.group.iter().any(|name| is_being_replaced(store, name)) && !is_before_first_task(source);
-        (is_free && !may_be_outdated(store, source)).then_some(((item.failures, item.due), name, source, node))
+        (is_free && volume::first_disputed(store, &source.group).is_none()).then_some((
+            (item.failures, item.due),
+            name,
+            source,
+            node,
+        ))
     };
     let Some((_, name, source, node)) = state.items.iter().filter_map(can_begin).min_by_key(|ready| ready.0) else { return };
     let together: Vec<String> = source.group.iter().filter(|other| *other != name).cloned().collect();

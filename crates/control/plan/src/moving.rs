@@ -403,7 +403,7 @@ pub fn change(store: &Store, service: &Service, state: &VolumeMove, verdict: Ver
         next.has_switched |= step == MoveStep::Switched;
         next.restore = state.restore.as_ref().map(|restore| Box::new(restore::enter(restore, step)));
     }
-    let home = |node| VolumeHome { node, since: now, left: None, is_chosen: true };
+    let home = |node| VolumeHome { is_chosen: true, ..VolumeHome::new(node, now) };
     let edit = |task: &Arc<Task>| -> Option<VolumeHome> {
         match step {
             _ if step == state.step => None,

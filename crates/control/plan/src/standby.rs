@@ -395,7 +395,7 @@ fn switch(store: &Store, service: &mut Service, standby: &Standby, copy: CopyAge
     }
     changes.add_to(transaction);
     for task in store.tasks_of_slot(service.id, SlotKey::number(slot)).filter(|task| task.is_desired()) {
-        let home = VolumeHome { node: to, since: now, left: Some((from, now)), is_chosen: true };
+        let home = VolumeHome { left: Some((from, now)), is_chosen: true, ..VolumeHome::new(to, now) };
         transaction.reads.push((ObjectKey::Task(task.id), task.meta.version));
         transaction.ops.push(Op::PutTask(Box::new(Task { home: Some(Box::new(home)), ..(**task).clone() })));
     }

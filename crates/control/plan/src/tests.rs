@@ -18,6 +18,7 @@ mod deploys;
 mod example;
 mod forecast;
 mod large;
+mod layers;
 mod load;
 mod modes;
 mod moving;
@@ -73,6 +74,7 @@ pub(crate) fn cluster() -> Cluster {
         entry_nodes: Vec::new(),
         lost_volumes: Vec::new(),
         lost_holders: Default::default(),
+        restored_at: None,
         tunnel: Default::default(),
         way_in: Box::default(),
         recovery: None,

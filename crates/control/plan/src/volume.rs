@@ -29,12 +29,13 @@ use skep_types::{NodeId, Time};
 use crate::draft::Draft;
 use crate::{group, moving};
 pub(crate) use locate::{Location, generation, has_intact, has_unrelated_files, locate};
-pub use locate::{has_files, is_disputed, is_missing};
+pub use locate::{first_disputed, has_files, is_disputed, is_missing};
 pub(crate) use migrations::adopt_stopped;
 pub use records::is_displaced;
 pub use records::record_at;
 pub(crate) use records::{adopt, claim, disputed_by, follow_reports, forget_left, record_found};
-pub use restored::{open_choices, open_choices_for_previous};
+pub(crate) use restored::{absent_nodes, has_newest, is_absent, is_unconfirmed};
+pub use restored::{moved_since_backup, open_choices, open_choices_for_previous, restored_at};
 pub(crate) use returned::follow_return;
 pub use ties::{Ties, User, names, needed_on, tied, users};
 pub(crate) use ties::{is_held, names_of, other_users, slots, wait, with_group};
@@ -73,9 +74,7 @@ pub(crate) fn home(draft: &Draft<'_>, service: &Service, task: &Task) -> Option<
     let earlier = latest_home(draft, service, task.slot_key());
     let task = Task { home: earlier.map(Box::new), ..task.clone() };
     match locate(&draft.tables, &task, &names_of(&draft.tables, &task)) {
-        Location::At(node) if earlier.is_none_or(|home| home.node != node) => {
-            Some(VolumeHome { node, since: draft.now, left: None, is_chosen: false })
-        }
+        Location::At(node) if earlier.is_none_or(|home| home.node != node) => Some(VolumeHome::new(node, draft.now)),
         _ => earlier,
     }
 }
@@ -102,9 +101,9 @@ fn latest_home(draft: &Draft<'_>, service: &Service, key: SlotKey) -> Option<Vol
     earlier.sort_by_key(|t| Reverse((t.meta.created_at, t.id)));
     let of_removed = || {
         let (_, node) = service.volume_nodes.iter().find(|(slot, _)| SlotKey::number(*slot) == key)?;
-        Some(VolumeHome { node: *node, since: draft.now, left: None, is_chosen: false })
+        Some(VolumeHome::new(*node, draft.now))
     };
-    earlier.into_iter().find_map(|t| home_after(t, draft.now)).or_else(of_removed)
+    earlier.into_iter().find_map(|t| home_after(&draft.tables, t, draft.now)).or_else(of_removed)
 }
 
 /// Whether a task uses one of the service's current volumes.
@@ -117,23 +116,22 @@ fn has_same_volumes(store: &Store, service: &Service, task: &Task) -> bool {
 }
 
 /// Returns the home of a task's successor.
-fn home_after(task: &Task, now: Time) -> Option<VolumeHome> {
+fn home_after(store: &Store, task: &Task, now: Time) -> Option<VolumeHome> {
     let home = task.home.as_deref();
     match task.node {
         Some(node) if task.must_move() => {
             // A task that never ran has left no files.
             let left = task.running_since.map(|_| (node, now));
-            home.map(|home| VolumeHome { node: home.node, since: now, left, is_chosen: false })
+            home.map(|home| VolumeHome { left, ..VolumeHome::new(home.node, now) })
         }
         Some(node) if task.running_since.is_some() => {
-            Some(VolumeHome { node, since: now, left: task.left_files(), is_chosen: false })
+            let is_unconfirmed = task.running_since < restored_at(store);
+            Some(VolumeHome { left: task.left_files(), is_unconfirmed, ..VolumeHome::new(node, now) })
         }
         // The task was about to run at home.
         Some(node) if home.is_some_and(|home| home.node == node) => home.map(|home| VolumeHome { since: now, ..*home }),
         // It has created new volumes, and there are no older ones.
-        Some(node) if home.is_none() && task.status.container.is_some() => {
-            Some(VolumeHome { node, since: now, left: None, is_chosen: false })
-        }
+        Some(node) if home.is_none() && task.status.container.is_some() => Some(VolumeHome::new(node, now)),
         // It has waited for its node, so its successor only waits for the remaining time.
         _ => home.copied(),
     }

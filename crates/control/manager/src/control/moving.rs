@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use skep_plan::constraint::{fits_all, repinned};
 use skep_plan::moving::{Verdict, carrier, change, in_progress, moved_users, slot_volumes};
-use skep_plan::volume::{User, has_files, is_disputed, names, tied, users};
+use skep_plan::volume::{User, first_disputed, has_files, names, tied, users};
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::moving::{FoundVolume, MoveRequest, MoveStep, MoveView, VolumeAction, VolumeMove, VolumeOrder, VolumeReport};
@@ -256,7 +256,7 @@ fn find(store: &Store, volume: &str, from: Option<NodeId>, target: &Node, repin:
     if from == target.id {
         return Err(refused(format!("{volume} is on {host} already")));
     }
-    if let Some(name) = volumes.iter().find(|name| store.volume(name).is_some_and(|record| is_disputed(store, record))) {
+    if let Some(name) = first_disputed(store, &volumes) {
         return Err(refused(format!(
             "another node may have newer files of {name}: choose them first, with skep volume use {name} NODE"
         )));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use skep_plan::constraint::fits_all;
 use skep_plan::moving::{in_progress, slot_volumes};
-use skep_plan::volume::{Ties, User, is_disputed, is_missing, record_at, tied};
+use skep_plan::volume::{Ties, User, is_disputed, is_missing, moved_since_backup, record_at, tied};
 use skep_plan::{should_restart, standby};
 use skep_state::{ObjectKey, Op, Store, Transaction, VolumeChanges};
 use skep_types::control::{Code, ControlError, ControlResponse};
@@ -117,7 +117,7 @@ fn check_choice<'a>(
 }
 
 fn with_home(task: &Task, node: NodeId, now: Time) -> Task {
-    Task { home: Some(Box::new(VolumeHome { node, since: now, left: None, is_chosen: true })), ..task.clone() }
+    Task { home: Some(Box::new(VolumeHome { is_chosen: true, ..VolumeHome::new(node, now) })), ..task.clone() }
 }
 
 /// Ends a move of these volumes that has switched, so that its source keeps its files. `None` if there is none.
@@ -144,10 +144,13 @@ fn mounts(store: &Store, task: &Task, volume: &str) -> bool {
     task.is_desired() && !task.pinned && !task.status.state.is_terminal() && store.service(task.service).is_some_and(has_it)
 }
 
-/// Finds the only task that uses the volume, and checks that it can run on the node.
+/// Finds the only task that uses the volume, or the first replica that waits for this choice, and checks that it can run on the node.
 fn movable(store: &Store, volume: &str, node: &Node) -> Result<(Arc<Task>, Arc<Service>), ControlError> {
     let refuse = |text: String| Err(rpc(Code::FailedPrecondition, text));
-    let tasks: Vec<&Arc<Task>> = store.tasks_near_volume(volume).filter(|task| mounts(store, task, volume)).collect();
+    let mut tasks: Vec<&Arc<Task>> = store.tasks_near_volume(volume).filter(|task| mounts(store, task, volume)).collect();
+    if let Some(waiting) = tasks.iter().copied().find(|task| moved_since_backup(store, task).is_some()) {
+        tasks = vec![waiting];
+    }
     let [task] = tasks[..] else {
         let text = match tasks.len() {
             0 => format!("no task of a replicated service uses the volume {volume} at present"),
@@ -232,6 +235,21 @@ mod tests {
         refused(&one, "other", 2, "no task of a replicated service uses the volume other at present");
         refused(&tables(3, "node.role==worker"), "pg", 2, "3 tasks use the volume pg: choose their nodes with constraints");
         refused(&tables(1, "node.hostname==node1"), "pg", 2, "the constraints of db exclude node2: change them first");
+    }
+
+    #[test]
+    fn choice_among_replicas_applies_to_the_one_that_waits_after_a_restore() {
+        let mut store = tables(3, "node.role==worker");
+        let mut service = Service::clone(store.service(S).unwrap());
+        service.spec.mode = skep_types::spec::ServiceMode::Replicated { replicas: 3 };
+        let home = VolumeHome { is_unconfirmed: true, ..VolumeHome::new(NodeId(9), Time(1)) };
+        let waiting = Task { slot: 4, home: Some(Box::new(home)), ..Task::new(TaskId(4), S, "db") };
+        let ops = vec![Op::PutService(service.into()), Op::PutTask(waiting.into())];
+        store.apply(2, &Transaction::new(Time(2), vec![], ops)).unwrap();
+        let choice = chosen(&store, "pg", store.node(NodeId(2)).unwrap(), false, Time(3)).unwrap();
+        store.apply(3, &choice).unwrap();
+        let task = store.task(TaskId(4)).unwrap();
+        assert_eq!((task.home.as_ref().unwrap().node, moved_since_backup(&store, task)), (NodeId(2), None));
     }
 
     #[test]

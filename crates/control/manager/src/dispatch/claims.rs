@@ -6,6 +6,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use skep_plan::volume::restored_at;
 use skep_state::{NodeTag, Store};
 use skep_types::NodeId;
 use skep_types::object::{Node, NodeDescription, NodeState};
@@ -132,7 +133,11 @@ pub(super) fn correct(store: &Store, node: &Node, new: &mut NodeDescription, is_
 fn correct_generations(store: &Store, node: &Node, volumes: &mut NodeVolumes, is_bound_by_records: bool) {
     let mut ignored = None;
     for (name, volume) in &mut volumes.by_name {
-        let recorded = store.volume(name).filter(|_| is_bound_by_records).map(|record| record.claim.generation);
+        let recorded = store.volume(name).filter(|_| is_bound_by_records).map(|record| {
+            // After a restore, other files with the generation of the holder make its tasks wait, too.
+            let is_rival = record.holder != node.id && restored_at(store).is_some();
+            record.claim.generation.saturating_sub(is_rival.into())
+        });
         let is_possible = |generation: u64| {
             let was_accepted = || {
                 let old = node.volume(name).unwrap_or_default();
@@ -198,6 +203,17 @@ mod tests {
         edit(&mut description);
         let message = correct(store, node, &mut description, is_known);
         (description, message)
+    }
+
+    #[test]
+    fn only_the_first_description_may_rival_the_holder_after_a_restore() {
+        let mut store = tables(1);
+        let cluster = skep_types::object::Cluster { restored_at: Some(Time(1)), ..crate::rotation::tests::cluster() };
+        store.apply(2, &Transaction::new(Time(2), vec![], vec![Op::PutCluster(Box::new(cluster))])).expect("applied");
+        for (is_known, reported, expected) in [(false, 3, 3), (true, 3, 0), (true, 2, 2)] {
+            let (description, _) = corrected(&store, is_known, |new| new.volumes = Some(volumes(reported)));
+            assert_eq!(description.volumes, Some(volumes(expected)), "{is_known} {reported}");
+        }
     }
 
     #[test]

@@ -6,7 +6,8 @@ use skep_types::Time;
 use skep_types::backup::{BackupItem, BackupMark, BackupSchedule, LastBackup};
 use skep_types::object::{NodeState, Service};
 
-use super::{Source, is_being_replaced, may_be_outdated, sources};
+use super::{Source, is_being_replaced, sources};
+use crate::volume::first_disputed;
 
 /// The state of a request for a backup.
 #[derive(Debug, Clone, PartialEq)]
@@ -79,7 +80,7 @@ fn available(store: &Store, service: &Service, name: &str) -> Result<Source, Str
     if source.group.iter().any(|name| is_being_replaced(store, name)) {
         return Err("its files are being moved or restored: try again afterwards".to_owned());
     }
-    if may_be_outdated(store, &source) {
+    if first_disputed(store, &source.group).is_some() {
         return Err("another node may have newer files: choose them first, as skep why shows".to_owned());
     }
     Ok(source)

@@ -359,7 +359,7 @@ fn backup_older_than_two_periods_is_a_problem() {
     // The backup is made when the node returns, also without a running task.
     node.state = NodeState::Ready;
     let mut task = (**tables.store.task(TaskId(1)).expect("exists")).clone();
-    let home = VolumeHome { node: NodeId(1), since: at(0), left: None, is_chosen: false };
+    let home = VolumeHome::new(NodeId(1), at(0));
     (task.node, task.home, task.status.state) = (None, Some(Box::new(home)), TaskState::Pending);
     tables.write(vec![Op::PutNode(Box::new(node)), Op::DeleteTask(TaskId(1))]);
     task.id = TaskId(9);

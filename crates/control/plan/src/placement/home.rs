@@ -22,7 +22,7 @@ use super::remedy::remedies;
 use super::{Pools, assign_counted, explain};
 use crate::draft::Draft;
 use crate::moving;
-use crate::volume::{self, Location, is_returning};
+use crate::volume::{self, Location, is_absent, is_returning, is_unconfirmed};
 
 /// Reason of a task that could meet an earlier one; see [`may_meet_earlier`].
 const STOPPING: &str = "waiting until the earlier task has stopped";
@@ -60,6 +60,10 @@ pub(super) enum Cause {
     Split([(String, NodeId); 2]),
     /// See [`Location::Unclear`].
     Unclear(String, Vec<NodeId>),
+    /// The restored tables lack this volume, and the node has not reported since whether it has one.
+    Unreported(String),
+    /// See [`volume::moved_since_backup`].
+    Left(String),
 }
 
 impl Destination {
@@ -72,7 +76,17 @@ impl Destination {
         let usable = |id| store.node(id).filter(|node| node.accepts_tasks() && group.first_failing(store, node).is_none());
         let wait = || volume::wait(store, service, &names);
         let forever = |node, cause| Self::Wait { node, until: None, cause };
-        let id = match volume::locate(store, task, &names) {
+        let location = volume::locate(store, task, &names);
+        // Files that were found have a record by now, so the task would start empty.
+        if matches!(location, Location::Nowhere | Location::At(_))
+            && names.iter().all(|name| store.volume(name).is_none())
+            && let Some(name) = names.first()
+            && let Some(&absent) = volume::absent_nodes(store).first()
+            && wait().is_none()
+        {
+            return forever(absent, Cause::Unreported(name.clone()));
+        }
+        let id = match location {
             Location::Nowhere => return Self::Any,
             Location::Prepared(id) => return usable(id).cloned().map_or(Self::Any, Self::Home),
             Location::At(id) => id,
@@ -100,6 +114,11 @@ impl Destination {
         let is_bound = moving::binds(store, task);
         let is_lost = |name: &&String| store.volume(name).is_some_and(|r| r.holder == id && volume::is_missing(store, r));
         let meets_constraints = |node: &Node| group.meets_constraints(node);
+        if store.node(id).is_none_or(|node| meets_constraints(node))
+            && let Some(name) = volume::moved_since_backup(store, task)
+        {
+            return forever(id, Cause::Left(name));
+        }
         let cause = match (names.iter().find(is_lost).filter(|_| !is_bound), store.node(id), usable(id)) {
             (Some(name), _, _) => Cause::Missing(name.clone()),
             (None, _, Some(node)) => return Self::Home(Arc::clone(node)),
@@ -127,17 +146,13 @@ impl Destination {
             (None, _) => None,
             // A removed node does not return.
             (Some(_), None) => return without_files(),
-            (Some(_), Some(node)) if is_returning(node) || serves(store, task, id) => None,
+            (Some(_), Some(node)) if is_returning(node) || is_absent(store, node) || serves(store, task, id) => None,
             // Time in which the task waited for a running node, such as for its upgrade, must not shorten the time for a restart.
             (Some(wait), Some(node)) if node.state != NodeState::Ready => Some(since.max(node.state_since).after(wait)),
             (Some(wait), Some(_)) => Some(since.after(wait)),
         };
         if until.is_some_and(|until| until <= now) { without_files() } else { Self::Wait { node: id, until, cause } }
     }
-}
-
-fn is_unconfirmed(store: &Store, volume: &str) -> bool {
-    store.volume(volume).is_some_and(|record| record.is_unconfirmed)
 }
 
 /// Whether the node may have the missing files after all, because only their record was lost. A user must decide.
@@ -179,7 +194,7 @@ fn follow_files(draft: &mut Draft<'_>, task: Arc<Task>) -> Arc<Task> {
     let is_early = task.desired > TaskState::Ready && moving::holds(&draft.tables, &task);
     match volume::locate(&draft.tables, &task, &names) {
         Location::At(node) if !is_early && task.home.as_ref().is_none_or(|home| home.node != node) => {
-            let home = VolumeHome { node, since: draft.now, left: None, is_chosen: false };
+            let home = VolumeHome::new(node, draft.now);
             draft.edit(task.id, |task| task.home = Some(Box::new(home)));
             draft.tables.task(task.id).cloned().unwrap_or(task)
         }
@@ -224,7 +239,7 @@ pub(super) fn place(draft: &mut Draft<'_>, group: &Group, tasks: Vec<Arc<Task>>,
                     || moving::binds(&draft.tables, &task)
                     || has_unrecorded_files(&draft.tables, node, &cause)
                     || (until.is_none() && serves(&draft.tables, &task, node));
-                if must_stay && !names.is_empty() {
+                if (must_stay && !names.is_empty()) || matches!(cause, Cause::Left(_)) {
                     let remedies = remedies(&draft.tables, group, &names, node, &cause);
                     advice = Some(Box::new(TaskVolumes { remedies, ..TaskVolumes::default() }));
                 }
@@ -276,8 +291,13 @@ fn reason(store: &Store, group: &Group, recorded: &BTreeSet<String>, id: NodeId,
             let (here, there) = (store.node_name(*here), store.node_name(*there));
             format!("a node with all of its volumes: {first} is on {here}, and {second} is on {there}")
         }
-        Cause::Unclear(volume, _) if is_unconfirmed(store, volume) => {
-            format!("a choice of the files of its volume {volume}, which may have moved since the backup of the swarm")
+        Cause::Unclear(volume, _) if is_unconfirmed(store, volume) => choice_after_restore(store, volume),
+        Cause::Left(volume) => choice_after_restore(store, volume),
+        Cause::Unreported(volume) => {
+            format!(
+                "all nodes, because its volume {volume} may have been created after the backup of the swarm{}",
+                absence(store)
+            )
         }
         Cause::Unclear(volume, nodes) => {
             let nodes: Vec<String> = nodes.iter().map(|id| store.node_name(*id)).collect();
@@ -285,6 +305,22 @@ fn reason(store: &Store, group: &Group, recorded: &BTreeSet<String>, id: NodeId,
         }
     };
     format!("waiting for {what}{}", until.unwrap_or_default())
+}
+
+fn choice_after_restore(store: &Store, volume: &str) -> String {
+    format!(
+        "a choice of the files of its volume {volume}, which may have moved since the backup of the swarm{}",
+        absence(store)
+    )
+}
+
+/// Returns a sentence about the nodes that have not returned since the tables were restored, or an empty text.
+fn absence(store: &Store) -> String {
+    let nodes: Vec<String> = volume::absent_nodes(store).into_iter().map(|id| store.node_name(id)).collect();
+    if nodes.is_empty() {
+        return String::new();
+    }
+    format!(". Not back since the restore: {}. Start these nodes, or remove them with skep host rm --lost NODE", list(&nodes))
 }
 
 /// Returns the reason why a node cannot run a task now.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use skep_state::Store;
 use skep_types::NodeId;
-use skep_types::object::{Node, NodeState};
+use skep_types::object::{Node, NodeState, Task};
 use skep_types::spec::Availability;
 use skep_types::standby::{Standby, StandbyStep};
 use skep_types::volume_record::Remedy;
@@ -15,7 +15,9 @@ use skep_types::volume_record::Remedy;
 use super::filter::Group;
 use super::home::Cause;
 use crate::constraint::fits_all;
-use crate::volume::{Ties, User, has_files, has_intact, has_unrelated_files, is_held, tied};
+use crate::volume::{
+    Ties, User, absent_nodes, has_files, has_intact, has_newest, has_unrelated_files, is_held, is_unconfirmed, tied,
+};
 use crate::{group, moving, standby};
 
 /// Max nodes whose files are offered.
@@ -33,16 +35,17 @@ struct Waiting<'a> {
 /// Returns the remedies for a task that waits for these volumes on a node, best first. There are none if the managers end the wait.
 pub(super) fn remedies(store: &Store, group: &Group, names: &BTreeSet<String>, id: NodeId, cause: &Cause) -> Vec<Remedy> {
     let volume = match cause {
-        Cause::Missing(volume) | Cause::Unclear(volume, _) => Some(volume),
+        Cause::Missing(volume) | Cause::Unclear(volume, _) | Cause::Unreported(volume) | Cause::Left(volume) => Some(volume),
         _ => names.iter().find(|name| is_held(store, name, id)).or(names.first()),
     };
     let Some(volume) = volume.cloned() else { return Vec::new() };
     let waiting = Waiting { store, group, ties: tied(store, names.iter().cloned()), volume };
     let holder = store.node(id).filter(|node| node.state == NodeState::Ready);
-    match (cause, holder) {
+    let mut found = match (cause, holder) {
         (Cause::Moving, _) => Vec::new(),
         (Cause::Unclear(name, nodes), _) => {
-            let newer = nodes.first().filter(|first| store.volume(name).is_some_and(|record| record.holder != **first));
+            let has_order = store.volume(name).is_some() || is_unconfirmed(store, name);
+            let newer = nodes.first().filter(|first| has_order && !is_held(store, name, **first));
             let mut all = newer.and_then(|id| store.node(*id)).map(|node| waiting.admit(node)).unwrap_or_default();
             let nodes =
                 nodes.iter().filter_map(|id| store.node(*id)).filter(|node| waiting.can_run(node) && waiting.ties.fit(node));
@@ -51,9 +54,15 @@ pub(super) fn remedies(store: &Store, group: &Group, names: &BTreeSet<String>, i
             all
         }
         (Cause::Split(places), _) => waiting.join(places),
-        (Cause::Missing(_), _) | (_, None) => waiting.without_holder(id),
+        (Cause::Left(_), _) => waiting.for_replica(),
+        (Cause::Missing(_) | Cause::Unreported(_), _) | (_, None) => waiting.without_holder(id),
         (Cause::Excluded | Cause::Unavailable, Some(holder)) => waiting.with_holder(holder, *cause == Cause::Excluded),
+    };
+    // All nodes are down right after a restore, and one of them has the files. The reason of the task names those that still are.
+    if (matches!(cause, Cause::Left(_)) || is_unconfirmed(store, &waiting.volume)) && !absent_nodes(store).is_empty() {
+        found.retain(|remedy| !matches!(remedy, Remedy::Use { empty: true, .. }));
     }
+    found
 }
 
 /// True unless a node reports that it has no files of these volumes.
@@ -82,7 +91,33 @@ impl Waiting<'_> {
 
     fn use_files(&self, node: &Node) -> Remedy {
         let lacks = |name: &String| node.volume(name).is_some_and(|volume| volume.files.is_none());
-        Remedy::Use { volume: self.volume.clone(), node: node.id, empty: self.ties.volumes.iter().any(lacks) }
+        let is_newest = has_newest(self.store, node, &self.volume);
+        Remedy::Use { volume: self.volume.clone(), node: node.id, empty: self.ties.volumes.iter().any(lacks), is_newest }
+    }
+
+    fn start_empty(&self, node: &Node) -> Remedy {
+        Remedy::Use { volume: self.volume.clone(), node: node.id, empty: true, is_newest: false }
+    }
+
+    /// Returns the remedies for a replica that has lost track of its files: those that no other replica uses, or else none.
+    fn for_replica(&self) -> Vec<Remedy> {
+        let place = |task: &Arc<Task>| task.node.or(task.home.as_ref().map(|home| home.node));
+        let tasks = self.store.tasks_of_service(self.group.service).filter(|task| task.is_desired());
+        let taken: BTreeSet<NodeId> = tasks.filter_map(place).collect();
+        // A directory that was reported as empty may have been written since.
+        let (with_files, without): (Vec<_>, Vec<_>) =
+            self.nodes().into_iter().partition(|node| node.volume(&self.volume).is_some_and(|volume| volume.files.is_some()));
+        let spare: Vec<Remedy> = with_files
+            .iter()
+            .filter(|node| !taken.contains(&node.id))
+            .take(MAX_CHOICES)
+            .map(|node| self.use_files(node))
+            .collect();
+        if spare.is_empty() {
+            without.first().or(with_files.first()).map(|node| self.start_empty(node)).into_iter().collect()
+        } else {
+            spare
+        }
     }
 
     /// Returns the move of the tied volumes from their holder to a node, if it is possible.
@@ -165,7 +200,7 @@ impl Waiting<'_> {
         let (mut older, empty): (Vec<_>, Vec<_>) = nodes.into_iter().partition(|node| files(node).is_some());
         older.sort_by_key(|node| Reverse(files(node).map(|files| files.stamp.generation)));
         found.extend(older.into_iter().take(MAX_CHOICES).map(|node| self.use_files(node)));
-        found.extend(empty.first().map(|node| Remedy::Use { volume: volume.clone(), node: node.id, empty: true }));
+        found.extend(empty.first().map(|node| self.start_empty(node)));
         if found.is_empty() { self.make_room(holder) } else { found }
     }
 

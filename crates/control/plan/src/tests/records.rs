@@ -392,7 +392,7 @@ fn files_of_earlier_releases_are_found_or_a_user_chooses() {
     assert_eq!(swarm.place(S), 3);
     [1, 2].into_iter().for_each(|node| swarm.set(node, "old", files(0, 0)));
     swarm.create(OTHER, spec("old", &["old"], &[FOREVER]));
-    let choice = |node| Remedy::Use { volume: "old".into(), node: NodeId(node), empty: false };
+    let choice = |node| Remedy::Use { volume: "old".into(), node: NodeId(node), empty: false, is_newest: false };
     assert_eq!(swarm.task(OTHER).remedies(), [choice(1), choice(2)]);
 }
 
@@ -430,7 +430,10 @@ fn task_waits_if_another_node_has_newer_files_than_the_tables_know() {
     swarm.set(home % 3 + 1, "pg", files(100 + home, 5));
     swarm.0.report(&swarm.task(S), TaskState::Failed);
     swarm.pass(60);
-    assert_eq!(swarm.task(S).remedies()[0], Remedy::Use { volume: "pg".into(), node: NodeId(home % 3 + 1), empty: false });
+    assert_eq!(
+        swarm.task(S).remedies()[0],
+        Remedy::Use { volume: "pg".into(), node: NodeId(home % 3 + 1), empty: false, is_newest: true }
+    );
 }
 
 #[test]

@@ -342,7 +342,7 @@ fn chosen_files_replace_the_present_ones() {
     let now = w.place();
     let other = now % 3 + 1;
     let mut task = (*w.running()[0]).clone();
-    task.home = Some(Box::new(VolumeHome { node: NodeId(other), since: w.now, left: None, is_chosen: true }));
+    task.home = Some(Box::new(VolumeHome { is_chosen: true, ..VolumeHome::new(NodeId(other), w.now) }));
     w.write(vec![Op::PutTask(Box::new(task))]);
     w.settle();
     assert_eq!((w.place(), w.running()[0].left_files().map(|(node, _)| node)), (other, Some(NodeId(now))));

@@ -7,9 +7,10 @@ use skep_state::Store;
 use skep_types::NodeId;
 use skep_types::object::{Node, Service, SlotKey, Task};
 use skep_types::spec::ServiceMode;
-use skep_types::stamp::{Admission, NodeVolume};
+use skep_types::stamp::{Admission, NodeVolume, Stamp};
 use skep_types::volume_record::{MAX_SLOT, VolumeRecord};
 
+use super::restored::{is_unconfirmed, restored_at};
 use super::ties::names;
 use crate::constraint::fits_all;
 use crate::moving;
@@ -100,11 +101,15 @@ pub(crate) fn has_unrelated_files(store: &Store, node: &Node, name: &str) -> boo
 
 /// Finds the files of a volume without a record. `home` is the node of the slot's earlier tasks.
 pub(super) fn search(store: &Store, name: &str, home: Option<NodeId>, constraints: &[String]) -> Location {
-    let all: Vec<(&Node, NodeVolume)> = store.nodes_with_volume(name).map(|(node, volume)| (&**node, volume)).collect();
+    let mut all: Vec<(&Node, NodeVolume)> = store.nodes_with_volume(name).map(|(node, volume)| (&**node, volume)).collect();
+    all.sort_by_key(|(_, volume)| Reverse(volume.files.map(|files| files.stamp.generation)));
     let nodes = |keep: &dyn Fn(&Node, &NodeVolume) -> bool| -> Vec<NodeId> {
         all.iter().filter(|(node, volume)| keep(node, volume)).map(|(node, _)| node.id).collect()
     };
     let with_files = nodes(&|_, volume| has_files(volume));
+    if is_unconfirmed(store, name) {
+        return Location::Unclear(name.to_owned(), with_files);
+    }
     let newest = all.iter().map(|(_, volume)| generation(volume)).max().unwrap_or(0);
     if let [node] = nodes(&|_, volume| newest > 0 && generation(volume) == newest)[..]
         && !with_files.is_empty()
@@ -132,8 +137,15 @@ pub(super) fn search(store: &Store, name: &str, home: Option<NodeId>, constraint
 /// Compares a record with the stamps of other nodes. They are newer if the managers' tables were restored from a backup.
 fn check(store: &Store, record: &VolumeRecord) -> Location {
     let name = &record.claim.name;
-    let reported = store.nodes_with_volume(name).filter_map(|(node, volume)| Some((volume.files?.stamp.generation, node.id)));
-    let mut newer: Vec<(u64, NodeId)> = reported.filter(|(generation, _)| *generation > record.claim.generation).collect();
+    // Restored tables issue a generation again if the host with its files was not among their nodes.
+    let is_rival = |stamp: &Stamp| {
+        stamp.generation == record.claim.generation
+            && record.claim.files.origin().is_some_and(|origin| origin != stamp.origin)
+            && restored_at(store).is_some()
+    };
+    let reported = store.nodes_with_volume(name).filter_map(|(node, volume)| Some((volume.files?.stamp, node.id)));
+    let newer = reported.filter(|(stamp, _)| stamp.generation > record.claim.generation || is_rival(stamp));
+    let mut newer: Vec<(u64, NodeId)> = newer.map(|(stamp, node)| (stamp.generation, node)).collect();
     if !record.is_unconfirmed && newer.iter().all(|(_, node)| *node == record.holder) {
         return Location::At(record.holder);
     }
@@ -149,6 +161,11 @@ fn check(store: &Store, record: &VolumeRecord) -> Location {
 #[must_use]
 pub fn is_disputed(store: &Store, record: &VolumeRecord) -> bool {
     check(store, record) != Location::At(record.holder)
+}
+
+/// Returns the first of some volumes whose record [may be outdated](is_disputed). A copy of its files would pass for the newest ones.
+pub fn first_disputed<'a>(store: &Store, names: impl IntoIterator<Item = &'a String>) -> Option<&'a String> {
+    names.into_iter().find(|name| store.volume(name).is_some_and(|record| is_disputed(store, record)))
 }
 
 /// Finds the files for a task without a node. `names` are its volumes to which records apply.

@@ -168,6 +168,8 @@ pub fn needed_on(store: &Store, node: NodeId) -> BTreeMap<String, Option<String>
     };
     // Files that were restored for a stopped service get their record with its next task.
     let reported = store.node(node).into_iter().flat_map(|node| &node.description.volumes).flat_map(|volumes| &volumes.by_name);
-    let restored = reported.filter(|(name, volume)| super::locate::is_restored(volume) && store.volume(name).is_none());
-    intact.chain(restored.map(|(name, _)| name)).filter_map(with_user).collect()
+    let restored = reported.clone().filter(|(name, volume)| super::locate::is_restored(volume) && store.volume(name).is_none());
+    // Any of these may be the newest ones.
+    let undecided = reported.filter(|(name, volume)| super::has_files(volume) && super::is_unconfirmed(store, name));
+    intact.chain(restored.chain(undecided).map(|(name, _)| name)).filter_map(with_user).collect()
 }

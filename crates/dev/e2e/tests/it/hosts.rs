@@ -64,6 +64,23 @@ fn hosts_are_added_upgraded_and_removed_over_ssh() {
     let (_, left) = w.run("node3", LEFTOVERS);
     assert_eq!(left.trim(), "", "files, links or processes remain on node3");
     new_machine_joins_with_user_data(w);
+    later_release_leaves_a_backup_and_is_not_downgraded(w);
+}
+
+fn later_release_leaves_a_backup_and_is_not_downgraded(w: &mut Testbed) {
+    // The program of the tests is not optimised, so its version is only stored as text.
+    let (program, version) = (testbed::binary().display().to_string(), env!("CARGO_PKG_VERSION"));
+    let later = format!("9{}", &version[1..]);
+    ok(w, "node1", &format!("LC_ALL=C sed -i 's/{}/{later}/g' /run/new", version.replace('.', "[.]")));
+    let file = format!("/var/lib/skep/swarm/{}", skep_types::migrations::UPGRADE_BACKUP);
+    let upgraded = ok(w, "node1", &format!("/run/new install && test -s {file}"));
+    assert!(upgraded.contains(&format!("{file}. It is the way back to {version}")), "{upgraded}");
+    let refusal = [&*format!("runs {later}, and a swarm cannot be downgraded")];
+    fails(w, "node1", &format!("{program} install"), &refusal);
+    wait("the later release in the tables", || {
+        let (code, output) = w.run("node1", &format!("{program} host upgrade --dry-run node1"));
+        that(code == 1 && output.contains(refusal[0]), output)
+    });
 }
 
 /// Number of hosts that are added at the same time.

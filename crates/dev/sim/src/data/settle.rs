@@ -113,7 +113,7 @@ impl User {
                 self.call(ControlRequest::MoveVolume(begin)).await
             }
             Remedy::UseStandby { volume, node } => choose(volume, node, Some(ANY_AGE), false).await,
-            Remedy::Use { volume, node, empty } => choose(volume, node, None, empty).await,
+            Remedy::Use { volume, node, empty, .. } => choose(volume, node, None, empty).await,
             Remedy::RemoveConstraint { service, constraint } => {
                 self.update(&service, |spec| spec.task.placement.constraints.retain(|other| *other != constraint)).await
             }

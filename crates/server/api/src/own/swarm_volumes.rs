@@ -126,7 +126,9 @@ pub(crate) fn remedy(remedy: &Remedy) -> Value {
         Remedy::Move { volume, node, replace } => json!({"Kind": "move", "Volume": volume, "NodeID": node, "Replace": replace}),
         Remedy::UseStandby { volume, node } => json!({"Kind": "use-standby", "Volume": volume, "NodeID": node}),
         Remedy::Restore { volume, node } => json!({"Kind": "restore", "Volume": volume, "NodeID": node}),
-        Remedy::Use { volume, node, empty } => json!({"Kind": "use", "Volume": volume, "NodeID": node, "Empty": empty}),
+        Remedy::Use { volume, node, empty, is_newest } => {
+            json!({"Kind": "use", "Volume": volume, "NodeID": node, "Empty": empty, "IsNewest": is_newest})
+        }
         Remedy::RemoveConstraint { service, constraint } => {
             json!({"Kind": "remove-constraint", "Service": service, "Constraint": constraint})
         }

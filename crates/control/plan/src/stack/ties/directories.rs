@@ -16,7 +16,7 @@ use skep_types::{NodeId, Time};
 
 use super::NodeFinder;
 use super::users::{local_volumes, path_of};
-use crate::volume::{generation, has_files, is_missing, record_at, users};
+use crate::volume::{generation, has_files, is_missing, is_unconfirmed, record_at, users};
 
 /// Returns the operations after which the tables are as if a node had adopted a directory. For forecasts.
 #[must_use]
@@ -112,6 +112,10 @@ impl<'a> NodeFinder<'a> {
         let store = self.store;
         let manager = self.facts.manager;
         let Some(record) = store.volume(volume) else {
+            if is_unconfirmed(store, volume) {
+                // An adoption would choose the files for the user.
+                return;
+            }
             // An earlier deploy was interrupted, or the tables were restored from before it. The volume may have moved since.
             let with_files = store.nodes_with_volume(volume).filter(|(_, found)| has_files(found));
             let restored = with_files.max_by_key(|(_, found)| generation(found));

@@ -29,7 +29,10 @@ fn lost_volume_is_not_offered_for_a_move() {
     let mut swarm = split();
     swarm.set(1, "tables", NodeVolume::default());
     swarm.create(S, spec("db", &["tables", "wal"], &[FOREVER]));
-    assert_eq!(swarm.task(S).remedies(), [Remedy::Use { volume: "tables".into(), node: NodeId(2), empty: true }]);
+    assert_eq!(
+        swarm.task(S).remedies(),
+        [Remedy::Use { volume: "tables".into(), node: NodeId(2), empty: true, is_newest: false }]
+    );
 }
 
 #[test]

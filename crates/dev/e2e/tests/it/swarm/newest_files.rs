@@ -161,3 +161,49 @@ fn restored_swarm_neither_starts_nor_backs_up_the_files_of_a_former_holder() {
     assert_eq!(shop.runs(2)[0], second);
     assert_eq!(std::fs::read_to_string(shop.volume(first).join("_data/db")).expect("the old files"), "start\n");
 }
+
+#[test]
+fn restored_swarm_does_not_guess_the_files_of_volumes_without_a_record() {
+    needs!();
+    let Some(busybox) = images::busybox() else { return skip("no busybox") };
+    let shop = Shop(Testbed::swarm_with_defaults(3, 1));
+    let (bed, sh) = (&shop.0, |line: &str| shop.0.sh("manager", line).ok());
+    bed.load(images::archive(&busybox, "busybox:latest"));
+    let create = |name: &str, options: &str| {
+        let common = "--stop-grace-period 0s --restart-delay 0s -l skep.volume.wait=forever";
+        sh(&format!("skep service create {options} --name {name} {common} --mount src={name},dst=/v busybox sleep 100000"))
+    };
+    let availability = |state: &str| sh(&format!("skep node update --availability {state} worker2"));
+    availability("pause");
+    create("cache", "-q --replicas 2");
+    availability("active");
+    let file = bed.scratch().join("swarm.backup").display().to_string();
+    sh(&format!("skep swarm backup --key {file}.key {file}"));
+
+    sh("skep volume move --from worker1 cache worker2");
+    create("db", "-q --constraint node.hostname==worker1");
+    sh("skep service update -q --constraint-rm node.hostname==worker1 db && skep volume use --empty db worker2");
+    bed.await_text(
+        "manager",
+        "skep service ps -f desired-state=running --format '{{.Node}} {{.CurrentState}}' db",
+        "worker2 Running",
+    );
+    sh("skep service exec db touch /v/newest");
+
+    bed.power_off("worker2");
+    sh(&format!(
+        "skep swarm leave --force && skep swarm restore --advertise-addr {} --key {file}.key {file}",
+        bed.address("manager")
+    ));
+    create("db", "-d");
+    bed.await_text("manager", "skep why db", "which may be old: skep volume use db worker1");
+    bed.await_text("manager", "skep why cache", "Not back since the restore: worker2.");
+
+    bed.power_on("worker2");
+    bed.await_text("manager", "skep why db", "the newest files in the swarm, on worker2: skep volume use db worker2");
+    bed.await_text("manager", "skep why cache", "skep volume use cache worker2");
+    sh("skep volume use db worker2 && skep volume use cache worker2");
+    bed.await_text("manager", "skep service exec db ls /v", "newest");
+    bed.await_running("manager", "cache", 2);
+    assert!(bed.running("manager", "cache").iter().any(|task| task.node == bed.node_id("worker2")));
+}
