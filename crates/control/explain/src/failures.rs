@@ -32,6 +32,8 @@ pub struct SoleNodes {
     pub relay: Option<String>,
     /// Volumes that have neither a task nor a standby, by the ID of their node.
     pub volumes: BTreeMap<String, Vec<String>>,
+    /// Names of the services with large writable layers, by the ID of their node.
+    pub layers: BTreeMap<String, Vec<String>>,
 }
 
 /// Returns the consequences for each node in `forecasts`, which contains the response of `POST /skep/v1/forecast` to the failure of a
@@ -64,6 +66,7 @@ pub fn failures(
         problems.extend(lost_data(forecast, hostname, &names));
         problems.extend(sole.volumes.get(id).map(|volumes| lost_idle_volumes(volumes, hostname)));
         problems.extend(lost_bind_mounts(forecast, hostname, &by_id));
+        problems.extend(lost_layers(forecast, hostname, sole.layers.get(id).map_or(&[], Vec::as_slice), &names));
         problems.extend(lost_images(forecast, hostname, sole, &names));
         problems.extend(waiting(forecast, (id, hostname), &by_id, &names));
         problems.extend(lost_backups(id, hostname, services));
@@ -187,6 +190,17 @@ fn lost_data(forecast: &Forecast, hostname: &str, names: &Names) -> Vec<LossProb
         without_advice("data", service, text)
     };
     volumes.keys().map(problem).collect()
+}
+
+/// Returns the services that start on other nodes without a large writable layer.
+fn lost_layers(forecast: &Forecast, hostname: &str, services: &[String], names: &Names) -> Vec<LossProblem> {
+    let moves = |service: &&String| forecast.moves.iter().any(|row| names.service(row.service_id()) == *service);
+    let problem = |service: &String| {
+        let text =
+            format!("{service} starts elsewhere without the many files that it has written outside of volumes on {hostname}");
+        without_advice("data", service, text)
+    };
+    services.iter().filter(moves).map(problem).collect()
 }
 
 /// Describes the volumes of services that are stopped or removed.
@@ -406,6 +420,18 @@ mod tests {
             texts(&nodes, &[service("db"), service("elsewhere")], &forecast),
             ["db starts elsewhere without its files in /srv/pg of a, unless the nodes share that path → "]
         );
+    }
+
+    #[test]
+    fn large_layers_of_moving_services_are_named() {
+        let nodes = [node("a", "worker", ""), node("b", "worker", "")];
+        let services = ["db", "web"].map(|name| json!({"ID": name, "Spec": {"Name": name}}));
+        let moves = json!({"Moves": [{"Service": "db", "From": "a", "To": "b"}, {"Service": "web", "From": "a", "To": "b"}]});
+        let forecasts = BTreeMap::from([("a".to_owned(), serde_json::from_value(moves).unwrap())]);
+        let layers = BTreeMap::from([("a".to_owned(), vec!["db".to_owned(), "removed".to_owned()])]);
+        let losses = failures(&nodes, &services, &forecasts, &SoleNodes { layers, ..SoleNodes::default() });
+        let texts: Vec<&str> = losses[0].problems.iter().map(|problem| problem.text.as_str()).collect();
+        assert_eq!(texts, ["db starts elsewhere without the many files that it has written outside of volumes on a"]);
     }
 
     #[test]

@@ -8,7 +8,7 @@ use skep_types::spec::PublishMode;
 use skep_types::{NodeId, TaskId, Time};
 
 use crate::draft::Draft;
-use crate::{allocate, moving, volume};
+use crate::{allocate, layer, moving, volume};
 
 /// The slot of a task: numbered for replicated services, a node for global services.
 #[derive(Debug, Clone, Copy)]
@@ -60,6 +60,7 @@ pub(crate) fn create(
     task.revision = service.revision;
     task.desired = desired;
     task.not_before = not_before;
+    task.inherits = layer::predecessor(&draft.tables, &spec, &task);
     if !task.pinned {
         task.home = volume::home(draft, service, &task).map(Box::new);
         if volume::is_in_use(&draft.tables, &task) || moving::holds(&draft.tables, &task) {

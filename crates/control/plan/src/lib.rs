@@ -38,6 +38,7 @@ mod global;
 mod group;
 pub mod heirs;
 mod job;
+mod layer;
 pub mod moving;
 mod node_down;
 mod placement;

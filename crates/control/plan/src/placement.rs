@@ -13,6 +13,7 @@ mod needs;
 mod remedy;
 mod room;
 mod spread;
+mod stay;
 mod together;
 
 use std::cmp::Reverse;
@@ -105,11 +106,12 @@ fn place_revision(draft: &mut Draft<'_>, service: ServiceId, revision: u64, chan
     place_free(draft, &group, free, changed, pools);
 }
 
-/// Places tasks with their files, or else with the members of their group, or else on the best nodes.
+/// Places tasks with their volumes, the members of their group or their writable layer, or else on the best nodes.
 fn place_free(draft: &mut Draft<'_>, group: &Group, tasks: Vec<Arc<Task>>, changed: Changed<'_>, pools: &mut Pools) {
     let tasks = home::place(draft, group, tasks, pools);
     let tasks = beside::rejoin(draft, group, tasks, pools);
     let tasks = together::place(draft, group, tasks, pools);
+    let tasks = stay::place(draft, group, tasks, pools);
     if tasks.is_empty() {
         return;
     }
@@ -227,10 +229,14 @@ struct Ranking {
 
 impl Ranking {
     fn of(draft: &Draft<'_>, group: &Group) -> Self {
+        Self::counting(draft, group, &[TaskState::Failed, TaskState::Rejected])
+    }
+
+    /// Counts the tasks that have ended in one of these states as failures of their nodes.
+    fn counting(draft: &Draft<'_>, group: &Group, states: &[TaskState]) -> Self {
         let mut failures: BTreeMap<NodeId, u32> = BTreeMap::new();
         for t in draft.tables.ended(group.service, group.revision) {
-            let failed = matches!(t.status.state, TaskState::Failed | TaskState::Rejected);
-            if failed && draft.now.since(t.status.timestamp) < FAILURE_WINDOW {
+            if states.contains(&t.status.state) && draft.now.since(t.status.timestamp) < FAILURE_WINDOW {
                 t.node.into_iter().for_each(|n| *failures.entry(n).or_default() += 1);
             }
         }

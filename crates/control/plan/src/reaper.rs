@@ -39,6 +39,10 @@ fn trim(draft: &mut Draft<'_>, id: ServiceId, mut tasks: Vec<Arc<Task>>) {
     let attempts = attempts.map(|m| i64::try_from(m).unwrap_or(i64::MAX).saturating_add(1));
     let limit = attempts.unwrap_or_else(|| draft.tables.cluster().map_or(5, |c| c.spec.task_history_limit));
     let Ok(limit) = usize::try_from(limit) else { return };
+    let newest = tasks.iter().max_by_key(|t| (t.meta.created_at, t.id));
+    let (last, with_layer) = (newest.map(|t| t.id), newest.and_then(|t| crate::layer::awaited(t)));
+    // The node would remove the layer with its task. That task must not displace the failures by which a node is avoided.
+    tasks.retain(|t| Some(t.id) != with_layer);
     // Tasks on lost nodes cannot be deleted yet, and must not displace the attempts.
     let limit = limit.saturating_add(tasks.iter().filter(|t| t.is_evicted && !t.status.state.is_terminal()).count());
     let Some(mut surplus) = tasks.len().checked_sub(limit).filter(|s| *s > 0) else { return };
@@ -48,7 +52,6 @@ fn trim(draft: &mut Draft<'_>, id: ServiceId, mut tasks: Vec<Arc<Task>>) {
             && service.as_ref().is_some_and(|s| s.revision == t.revision && s.iteration() == t.iteration)
     };
     tasks.sort_by_key(|t| (counts(t), t.status.timestamp, t.meta.created_at, t.id));
-    let last = tasks.iter().max_by_key(|t| (t.meta.created_at, t.id)).map(|t| t.id);
     for t in tasks {
         // The newest task shows whether the slot is filled, so it is kept even with a history limit of 0.
         let droppable =

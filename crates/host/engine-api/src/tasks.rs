@@ -74,6 +74,9 @@ pub trait TaskEngine: Send + Sync + 'static {
     async fn create(&self, request: CreateContainer, each_host: &[NodeLocalNetwork]) -> Result<String>;
     /// True if a client has attached to a container that has not started yet.
     fn has_waiting_client(&self, container: &str) -> bool;
+    /// Gives a container that has not started the writable layer of another one with the same image. Repeating it has no effect.
+    /// Fails while that one runs.
+    async fn inherit_layer(&self, container: &str, predecessor: &str) -> Result<()>;
     /// Starts a container. `files` are the contents of its secrets and configs, which are never written to disk.
     async fn start(&self, container: &str, files: &[Bytes]) -> Result<()>;
     /// Starts a container of the swarm socket if its restart policy would have started it with the daemon.

@@ -13,6 +13,7 @@ mod exit;
 mod files;
 mod health;
 mod launch;
+mod layer;
 mod lifecycle;
 mod links;
 mod log;
@@ -161,6 +162,11 @@ impl Container {
     pub(super) fn etc(&self) -> PathBuf {
         let stored = crate::lock(&self.record).info.etc_dir.clone();
         if stored.is_empty() || stored.ends_with("/etc") { self.dir.join("etc") } else { self.dir.clone() }
+    }
+
+    /// Returns the directory of the writable layer.
+    pub fn upper(&self) -> PathBuf {
+        self.dir.join("upper")
     }
 
     /// Creates the container's representation in memory. The receiver is for the [`ContainerDriver`] that will own the container.

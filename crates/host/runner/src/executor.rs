@@ -1,8 +1,9 @@
 //! Implements the agent's [`Executor`] with containers.
 
+mod description;
 mod swarm_host;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
@@ -23,9 +24,9 @@ use skep_types::host::{LogOptions, LogRecord, RegistryAuth};
 use skep_types::image::ImagePin;
 use skep_types::load::TaskLoad;
 use skep_types::object::TaskState;
-use skep_types::object::{ContainerStatus, NodeDescription, OBJECT_FORMAT};
+use skep_types::object::{ContainerStatus, NodeDescription};
 use skep_types::program::is_program;
-use skep_types::spec::{GenericResource, Mount, MountKind, PortConfig, PublishMode};
+use skep_types::spec::{Mount, MountKind, PortConfig, PublishMode};
 use skep_types::stamp::{ClaimedFiles, VolumeClaim};
 use skep_types::swarm_host::is_swarm_container;
 use skep_types::sync::lock;
@@ -34,6 +35,7 @@ use tokio::io::DuplexStream;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 
+pub use self::description::{DiskState, NodeSettings};
 use crate::container::{TASK_LABEL, request};
 use crate::creations::Creations;
 use crate::entry::{self, HostEntry};
@@ -44,8 +46,6 @@ use crate::{attached, expand, hooks, lenders, logs, probe, unhealthy};
 const NETWORK_WAIT: Duration = Duration::from_secs(30);
 /// Max time to wait for the end of the proxy for host names when the host leaves the swarm.
 const ENTRY_STOP: Duration = Duration::from_secs(5);
-/// Max IPv6 addresses that a host reports. All other hosts store them.
-const MOST_ADDRESSES: usize = 16;
 
 /// Serves the Engine API to other nodes, for `docker exec` and similar commands on tasks.
 #[async_trait]
@@ -56,15 +56,6 @@ pub trait TunnelApi: Send + Sync + 'static {
     async fn network(&self, io: DuplexStream);
     /// Serves the calls of a swarm socket on a connection until it closes.
     async fn containers(&self, io: DuplexStream);
-}
-
-/// Properties of this node that the user has configured.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct NodeSettings {
-    /// Labels of the engine, for placement constraints.
-    pub labels: BTreeMap<String, String>,
-    /// Generic resources, such as GPUs.
-    pub generic: Vec<GenericResource>,
 }
 
 /// Runs tasks as containers of the engine.
@@ -92,15 +83,6 @@ pub struct TaskRunner {
     local_backends: Mutex<LocalBackends>,
     /// The volumes of this host, which can move to other nodes.
     volumes: OnceLock<Arc<dyn MovingVolumes>>,
-}
-
-/// The state of the disk with the daemon's data.
-#[derive(Debug, Clone, Default)]
-pub struct DiskState {
-    /// See [`NodeDescription::has_full_disk`].
-    pub is_full: bool,
-    /// See [`NodeDescription::disk_warning`].
-    pub largest: String,
 }
 
 impl std::fmt::Debug for TaskRunner {
@@ -327,35 +309,7 @@ impl Executor for TaskRunner {
     }
 
     async fn describe(&self) -> NodeDescription {
-        let wireguard = self.engine.wireguard_key().await.inspect_err(|error| {
-            tracing::warn!(error = error as &dyn std::error::Error, "encrypted networks will not reach this host");
-        });
-        let settings = self.settings.read().unwrap_or_else(PoisonError::into_inner).clone();
-        let disk = lock(&self.disk).clone();
-        // The agent adds the certificate information.
-        NodeDescription {
-            engine_version: env!("CARGO_PKG_VERSION").to_owned(),
-            engine_labels: settings.labels,
-            generic: settings.generic,
-            wireguard: wireguard.ok(),
-            ipv6: self.engine.has_ipv6().then(|| (self.addresses6)(MOST_ADDRESSES)),
-            form: OBJECT_FORMAT,
-            has_full_disk: disk.is_full,
-            disk_warning: disk.largest,
-            has_standbys: self.volumes.get().is_some_and(|volumes| volumes.has_standbys()),
-            stop: None,
-            devices: self.engine.devices().await,
-            volumes: self.engine.volumes().await,
-            failing_services: match self.entry.get() {
-                Some(entry) => entry.failing_services().await,
-                None => Vec::new(),
-            },
-            entry_error: match self.entry.get() {
-                Some(entry) => entry.error().await,
-                None => String::new(),
-            },
-            ..self.engine.node()
-        }
+        self.description().await
     }
 
     async fn set_dataplane(&self, plane: DataPlane) -> Result<(), ExecError> {
@@ -433,6 +387,10 @@ impl Executor for TaskRunner {
             ContainerState::Created if info.error.is_empty() && !assignment.spec.is_container => {}
             // The container has already run, and `wait` returns its exit code. Or a client of the swarm socket starts it.
             _ => return Ok(started(&info)),
+        }
+        // This comes first: once the task has failed, the managers expect the layer in its container.
+        if let Some(predecessor) = assignment.task.inherits.and_then(|task| self.find(task)) {
+            self.engine.inherit_layer(&info.id, &predecessor.id).await.map_err(retried)?;
         }
         attached::wait(&*self.engine, &info).await.map_err(permanent)?;
         for claim in assignment.task.claims() {

@@ -1,5 +1,6 @@
 //! Watches the disk of the data root, and finds the largest data while there is still time to act.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +9,8 @@ use rustix::fs::statvfs;
 use skep_cli::output::human::unsigned_size;
 use skep_engine::Engine;
 use skep_runner::{DiskState, TaskRunner};
+use skep_types::container::ContainerState;
+use skep_types::history::COMPOSE_LABEL;
 use skep_types::host::{MIN_FREE_SPACE, low_space};
 use tokio::time::Instant;
 
@@ -15,6 +18,10 @@ use tokio::time::Instant;
 const INTERVAL: Duration = Duration::from_secs(5);
 /// Interval for measuring the data on a disk that stays almost full. This reads all directories.
 const MEASURING: Duration = Duration::from_secs(3600);
+/// Interval for measuring the writable layers of tasks.
+const LAYERS: Duration = Duration::from_secs(300);
+/// Bytes from which a writable layer probably has data. Smaller ones are usually caches and compiled files.
+const LARGE_LAYER: u64 = 50_000_000;
 /// Number of the largest parts that fit into the line of an alert.
 const NAMED: usize = 3;
 
@@ -59,11 +66,31 @@ fn largest(mut sizes: Vec<(u64, String)>, used: u64) -> String {
     named.collect::<Vec<_>>().join(", ")
 }
 
+/// Returns the value of [`DiskState::large_layers`].
+fn large_layers(engine: &Engine) -> Vec<String> {
+    let is_large = |id: &str| {
+        engine.find(id).is_ok_and(|container| skep_archive::data_size(&container.upper()).is_ok_and(|size| size >= LARGE_LAYER))
+    };
+    let tasks = engine
+        .list()
+        .into_iter()
+        .filter(|info| info.state == ContainerState::Running && info.config.labels.contains_key(COMPOSE_LABEL));
+    let large = tasks.filter(|info| is_large(&info.id));
+    let services: BTreeSet<String> =
+        large.filter_map(|mut info| info.config.labels.remove("com.docker.swarm.service.name")).collect();
+    services.into_iter().collect()
+}
+
 /// Keeps the state of the disk up to date for the managers.
 pub(super) async fn watch(engine: Arc<Engine>, runner: Arc<TaskRunner>, root: PathBuf) {
     let mut state = DiskState::default();
     let mut measured = Instant::now();
+    let mut layers_due = Instant::now();
     loop {
+        if layers_due <= Instant::now() {
+            state.large_layers = tokio::task::block_in_place(|| large_layers(&engine));
+            layers_due = Instant::now() + LAYERS;
+        }
         if let Some(space) = tokio::task::block_in_place(|| Space::of(&root)) {
             let was_full = std::mem::replace(&mut state.is_full, space.free < MIN_FREE_SPACE);
             if !space.is_low(!state.largest.is_empty()) {

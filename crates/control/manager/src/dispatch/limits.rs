@@ -63,7 +63,9 @@ pub(super) fn limit_description(description: &mut NodeDescription) {
     limit_text(&mut description.entry_error);
     limit_text(&mut description.disk_warning);
     limit_text(&mut description.warning);
-    keep_within(&mut description.failing_services, MAX_TEXT, |name| name.len() + 8);
+    for services in [&mut description.failing_services, &mut description.large_layers] {
+        keep_within(services, MAX_TEXT, |name| name.len() + 8);
+    }
     let mut fits = within(MAX_LIST, |bytes: &usize| *bytes);
     description.engine_labels.retain(|key, value| fits(&(key.len() + value.len() + 8)));
     keep_within(&mut description.plugins, MAX_LIST, |(kind, name)| kind.len() + name.len() + 8);
@@ -173,6 +175,7 @@ mod tests {
             engine_version: long(),
             entry_error: long(),
             disk_warning: long(),
+            large_layers: many().map(|(name, _)| name).collect(),
             warning: long(),
             engine_labels: many().collect(),
             plugins: many().collect(),

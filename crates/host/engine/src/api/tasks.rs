@@ -142,6 +142,10 @@ impl TaskEngine for LocalObjects {
         self.0.resume(container).await
     }
 
+    async fn inherit_layer(&self, container: &str, predecessor: &str) -> Result<()> {
+        self.0.inherit_layer(container, predecessor).await
+    }
+
     async fn start(&self, container: &str, files: &[Bytes]) -> Result<()> {
         self.0.start_with(container, files).await
     }

@@ -288,7 +288,7 @@ impl Engine {
         let mut shim = ShimConfig {
             id: container.id.clone(),
             lower: record.lower.clone(),
-            upper: container.dir.join("upper"),
+            upper: container.upper(),
             work: container.dir.join("work"),
             rootfs,
             spec,

@@ -130,7 +130,7 @@ impl Engine {
             let text = format!("container {} has the files of its host: use exec to read or change them", record.info.name);
             return Err(EngineError::new(Code::PermissionDenied, text));
         }
-        let (lower, upper) = (record.lower, container.dir.join("upper"));
+        let (lower, upper) = (record.lower, container.upper());
         let (bundle, rootfs) = (container.bundle.clone(), container.dir.join("rootfs"));
         let running = container.is_running();
         let has_userns = record.info.ids.is_some();
@@ -312,7 +312,7 @@ impl Engine {
     /// 404, 500.
     #[boxed]
     pub async fn written(&self, target: &str) -> Result<u64> {
-        self.size_of(self.find(target)?.dir.join("upper")).await
+        self.size_of(self.find(target)?.upper()).await
     }
 
     /// Returns the size in bytes of the files in a volume.

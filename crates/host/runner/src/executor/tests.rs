@@ -19,6 +19,7 @@ use skep_types::wireguard::PublicKey;
 use skep_types::{Ipv4Net, NodeId};
 use tokio::task::JoinSet;
 
+use super::description::MOST_ADDRESSES;
 use super::*;
 use crate::fixtures::{assignment, network, port};
 
@@ -116,6 +117,12 @@ impl TaskEngine for Host {
         (info.state, info.pid) = (ContainerState::Running, 42);
         phase.send_modify(|phase| phase.state = ContainerState::Running);
         Ok(())
+    }
+    async fn inherit_layer(&self, _: &str, predecessor: &str) -> ApiResult<()> {
+        match self.containers.lock().unwrap()[predecessor].0.state {
+            ContainerState::Running => Err(ControlError::new(Code::Conflict, "it is still running")),
+            _ => Ok(()),
+        }
     }
     async fn resume(&self, _: &str) -> ApiResult<()> {
         Ok(())
@@ -228,6 +235,21 @@ async fn repeated_calls_use_the_same_container() {
     runner.shutdown(given.task.id, WORK).await.expect("there is nothing to stop");
     assert!(host.containers().is_empty());
     assert!(!runner.start(&given, &[]).await.expect_err("the container is gone").temporary);
+}
+
+#[tokio::test(start_paused = true)]
+async fn task_waits_for_the_layer_of_its_predecessor_if_that_is_on_its_node() {
+    let (host, runner) = runner();
+    let mut tasks = [1, 2, 3].map(assignment);
+    (tasks[0].task.inherits, tasks[1].task.inherits) = (Some(tasks[2].task.id), Some(tasks[0].task.id));
+    let [first, heir, _] = &tasks;
+    for task in [first, heir] {
+        runner.prepare(task).await.expect("created");
+    }
+    runner.start(first, &[]).await.expect("started");
+    assert!(runner.start(heir, &[]).await.expect_err("both would write to one layer").temporary);
+    host.change(first.task.id, |info, _| info.state = ContainerState::Exited);
+    runner.start(heir, &[]).await.expect("started");
 }
 
 #[tokio::test(start_paused = true)]

@@ -60,7 +60,9 @@ pub(crate) async fn failures(State(app): State<ApiState>) -> Handled {
             &swarm_volumes::users(&found, |service| skep_explain::used_volumes(service, filled.numbers(service))),
             &skep_explain::volumes_with_standby(&services, &nodes),
         );
-        let losses = skep_explain::failures(&nodes, &services, &forecasts, &SoleNodes { images, relay, entry, volumes });
+        let layers = ready.iter().map(|view| (view.node.id.to_string(), view.node.description.large_layers.clone())).collect();
+        let sole = SoleNodes { images, relay, entry, volumes, layers };
+        let losses = skep_explain::failures(&nodes, &services, &forecasts, &sole);
         Failures { nodes: losses, unchecked }
     };
     body::computed(describe).await
