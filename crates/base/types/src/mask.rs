@@ -1,6 +1,7 @@
 //! Decides which parts of a text may be secret. Errors reach logs of pipelines, chat services and viewers of the web page.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use crate::spec::TaskSpec;
 
@@ -42,16 +43,35 @@ fn login(rest: &str) -> Option<&str> {
     server.rsplit_once('@').filter(|(_, host)| !host.starts_with("sha256:")).map(|(login, _)| login)
 }
 
-/// Replaces the user and the password of each URL in a text, as BuildKit does.
+/// Returns the positions of the secret values in the query of a URL. `rest` is the text that follows `://`.
+fn tokens(rest: &str) -> Vec<Range<usize>> {
+    let url = rest.split(|c: char| c.is_whitespace() || "#\"'".contains(c)).next().unwrap_or_default();
+    let Some((path, query)) = url.split_once('?') else { return Vec::new() };
+    let (mut found, mut end) = (Vec::new(), path.len());
+    for parameter in query.split('&') {
+        end += 1 + parameter.len();
+        let Some((name, value)) = parameter.split_once('=').filter(|(_, value)| !value.is_empty()) else { continue };
+        // The signature of a link to an object store is its password.
+        if is_sensitive(name) || name == "sig" || name.to_ascii_lowercase().ends_with("signature") {
+            found.push(end - value.len()..end);
+        }
+    }
+    found
+}
+
+/// Replaces the user and the password of each URL in a text, as BuildKit does, and the tokens in its query.
 #[must_use]
 pub fn without_credentials(text: &str) -> String {
     let mut parts = text.split("://");
     let mut out = parts.next().unwrap_or_default().to_owned();
     for part in parts {
-        match login(part) {
-            Some(login) => out.extend(["://xxxxx", &part[login.len()..]]),
-            None => out.extend(["://", part]),
+        out.push_str("://");
+        let mut shown_from = 0;
+        for secret in login(part).map(|login| 0..login.len()).into_iter().chain(tokens(part)) {
+            out.extend([&part[shown_from..secret.start], "xxxxx"]);
+            shown_from = secret.end;
         }
+        out.push_str(&part[shown_from..]);
     }
     out
 }
@@ -158,8 +178,11 @@ impl Mask {
     }
 
     fn add_logins(&mut self, text: &str) {
-        let passwords = text.split("://").skip(1).filter_map(|rest| Some(login(rest)?.split_once(':')?.1));
-        self.0.extend(passwords.filter(|password| password.len() >= MIN_SECRET).map(str::to_owned));
+        for rest in text.split("://").skip(1) {
+            let password = login(rest).and_then(|login| login.split_once(':')).map(|(_, password)| password);
+            let secrets = password.into_iter().chain(tokens(rest).into_iter().map(|token| &rest[token]));
+            self.0.extend(secrets.filter(|secret| secret.len() >= MIN_SECRET).map(str::to_owned));
+        }
     }
 
     /// Returns a text without the values, and without the logins of URLs.
@@ -168,9 +191,11 @@ impl Mask {
         let mut out = String::with_capacity(text.len());
         // Values can overlap, so each position is examined.
         let mut hidden_until = 0;
+        let mut cuts = text.match_indices(CUT).map(|(at, _)| at).peekable();
         for (at, c) in text.char_indices() {
             let rest = &text[at..];
-            let before_cut = rest.split_once(CUT).map_or("", |(before, _)| before);
+            cuts.next_if(|cut| *cut < at);
+            let before_cut = cuts.peek().map_or("", |cut| &text[at..*cut]);
             let length = |value: &String| match rest.starts_with(value.as_str()) {
                 true => value.len(),
                 false if before_cut.len() >= MIN_SECRET && value.starts_with(before_cut) => before_cut.len(),
@@ -201,7 +226,7 @@ mod tests {
         let container = &mut spec.container;
         container.image = "shop:2026-12-21".to_owned();
         container.env = words(
-            "DB_PW=can1 ANY=canary-02 URL=pg://me:can3@db/x PORT=8080 DATA=/var/lib/data TAG=2026-12-21 KEY_FILE=/run/secrets/key",
+            "DB_PW=can1 ANY=canary-02 URL=pg://me:can3@db/x?token=can13 PORT=8080 DATA=/var/lib/data TAG=2026-12-21 KEY_FILE=/run/secrets/key",
         );
         container.args = words("--requirepass can4 --token=can5 -p 6379 --save");
         container.health = Some(HealthConfig { test: words("CMD cli -a canary-06 -p'canary-07'"), ..HealthConfig::default() });
@@ -213,7 +238,7 @@ mod tests {
 
     #[test]
     fn each_kind_of_secret_is_hidden() {
-        let secrets = "can1 canary-02 can3 can4 can5 canary-06 canary-07 can8 can9 can10 can11 canary-12";
+        let secrets = "can1 canary-02 can3 can4 can5 canary-06 canary-07 can8 can9 can10 can11 canary-12 can13";
         for secret in secrets.split(' ') {
             assert_eq!(mask().apply(&format!("denied: ä{secret}!")), "denied: ä•••!", "{secret}");
         }
@@ -240,6 +265,11 @@ mod tests {
                 "git clone https://token@a.test/x && curl http://u:p@ss@b.test",
                 "git clone https://xxxxx@a.test/x && curl http://xxxxx@b.test",
             ),
+            (
+                "get http://a.test/x?v=1&token=ä&X-Amz-Signature=b failed",
+                "get http://a.test/x?v=1&token=xxxxx&X-Amz-Signature=xxxxx failed",
+            ),
+            ("http://u:p@a.test?sig=a&key= b=c", "http://xxxxx@a.test?sig=xxxxx&key= b=c"),
             ("docker-image://app@sha256:1", "docker-image://app@sha256:1"),
             ("https://a.test/@scope/x me@a.test", "https://a.test/@scope/x me@a.test"),
         ] {
