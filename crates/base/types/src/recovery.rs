@@ -314,4 +314,6 @@ pub enum Difference {
     NoStack,
     /// The user has chosen other stacks.
     NotChosen,
+    /// A rehearsal leaves the service out, because no rule can stop the connections from the network with this name.
+    Unconfined(String),
 }

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Nodes of neighbouring stages reach each other, and the managers go on only when all nodes have the present one. So the change loses
-//! no packet in either direction.
+//! no packet in either direction. Public links do not wait for the stages: see [`PlainLinks`].
 
 use std::net::Ipv4Addr;
 
@@ -63,6 +63,23 @@ pub enum Nat {
     OneToOne,
     /// Others can only answer its packets.
     Router,
+}
+
+/// True if the packets for a node with this address may cross the Internet.
+fn is_exposed(addr: Ipv4Addr, nat: Nat) -> bool {
+    is_public(addr) || nat != Nat::None
+}
+
+/// The peers to which a node sends unencrypted packets before the stage [`TunnelStage::Used`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
+pub enum PlainLinks {
+    /// All of them.
+    #[default]
+    All,
+    /// Those with a private address that is not translated.
+    Private,
+    /// None of them.
+    None,
 }
 
 /// The meaning of a peer's silence.
@@ -211,6 +228,22 @@ pub struct SwarmTunnel {
     pub stage: TunnelStage,
     /// The node that forwards the packets between nodes behind routers.
     pub relay: Option<NodeId>,
+    /// Public links carry packets only through the tunnel, at any stage. False with the setting `never`, and while links that are
+    /// already in use wait for the tunnel.
+    #[serde(skip_serializing_if = "is_default")]
+    pub guards_public_links: bool,
+}
+
+impl SwarmTunnel {
+    /// Returns the peers to which a node may send unencrypted packets before the tunnel is used.
+    #[must_use]
+    pub fn plain_links(self, node: &Node) -> PlainLinks {
+        match (self.guards_public_links, node.is_exposed()) {
+            (false, _) => PlainLinks::All,
+            (true, false) => PlainLinks::Private,
+            (true, true) => PlainLinks::None,
+        }
+    }
 }
 
 /// The ways by which visitors find a node that works.
@@ -243,6 +276,12 @@ pub struct PlaneUnderlay {
     pub floating: Option<Ipv4Addr>,
     /// See [`Node::wants_visitors`].
     pub is_withdrawn: bool,
+    /// See [`SwarmTunnel::plain_links`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub plain_links: PlainLinks,
+    /// The containers of this node must not connect to anything outside of the swarm, which is a rehearsal.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_confined: bool,
 }
 
 impl PlaneUnderlay {
@@ -252,14 +291,35 @@ impl PlaneUnderlay {
         if self.path.nat == Nat::None { addr } else { Ipv4Addr::UNSPECIFIED }
     }
 
-    /// Returns the address to which this node sends the packets of containers for a peer.
+    /// True if the packets for a peer with this address must take the tunnel.
     #[must_use]
-    pub fn destination(&self, peer: &crate::dataplane::Peer) -> Ipv4Addr {
-        if self.stage >= TunnelStage::Used { peer.path.tunnel.unwrap_or(peer.addr) } else { peer.addr }
+    pub fn encrypts(&self, addr: Ipv4Addr, nat: Nat) -> bool {
+        match self.plain_links {
+            _ if self.stage >= TunnelStage::Used => true,
+            PlainLinks::All => false,
+            PlainLinks::Private => is_exposed(addr, nat),
+            PlainLinks::None => true,
+        }
+    }
+
+    /// Returns the address to which this node sends the packets of containers for a peer. There is none while they lack the tunnel.
+    #[must_use]
+    pub fn destination(&self, peer: &crate::dataplane::Peer) -> Option<Ipv4Addr> {
+        match (self.encrypts(peer.addr, peer.path.nat), self.stage) {
+            (false, _) => Some(peer.addr),
+            (true, TunnelStage::Off) => None,
+            (true, _) => peer.path.tunnel,
+        }
     }
 }
 
 impl Node {
+    /// True if its packets for other nodes may cross the Internet.
+    #[must_use]
+    pub fn is_exposed(&self) -> bool {
+        self.addr.is_some_and(|addr| is_exposed(addr, self.path().nat))
+    }
+
     /// Returns the way to the node.
     #[must_use]
     pub fn path(&self) -> NodePath {

@@ -20,6 +20,9 @@ pub fn difference(name: &str, difference: &Difference) -> String {
         }
         Difference::Path(path) => format!("{name} needs {path}, which has no backups. It starts when its node has this path"),
         Difference::OtherContent(kind) => format!("the {} {name} exists, and keeps its other content", kind.as_str()),
+        Difference::Unconfined(network) => {
+            format!("{name} is left out of the rehearsal, because it could reach other systems through the network {network}")
+        }
         Difference::NoStack => format!("{name} does not come back, because it belongs to no stack"),
         Difference::NotChosen => format!("{name} does not come back now. To get it later, run skep recover --replace {name}"),
     }

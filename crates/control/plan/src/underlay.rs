@@ -14,7 +14,7 @@ use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::hosts::is_local_name;
 use skep_types::object::{Cluster, Node, NodeState};
 use skep_types::spec::Role;
-use skep_types::underlay::{Nat, NodeUnderlay, SwarmTunnel, TunnelStage, is_public, tunnel_subnet};
+use skep_types::underlay::{NodeUnderlay, SwarmTunnel, TunnelStage, is_public, tunnel_subnet};
 use skep_types::{NodeId, Time};
 
 pub use self::messages::problem;
@@ -104,15 +104,23 @@ fn active(store: &Store) -> impl Iterator<Item = &Node> {
 }
 
 fn is_needed(store: &Store, cluster: &Cluster) -> bool {
-    let crosses = |node: &Node| node.addr.is_some_and(is_public) || node.path().nat != Nat::None;
     match Encryption::read(&cluster.spec.labels).unwrap_or_default() {
         Encryption::Always => true,
         Encryption::Never => false,
-        // A single node could not show that the firewalls permit the tunnel.
         Encryption::Auto => {
-            cluster.tunnel.stage >= TunnelStage::Used || active(store).nth(1).is_some() && active(store).any(crosses)
+            cluster.tunnel.stage >= TunnelStage::Used || active(store).nth(1).is_some() && active(store).any(Node::is_exposed)
         }
     }
+}
+
+/// True if public links must not carry plain packets. The guard begins before the first of them exists. Links that are already plain, by
+/// the setting `never` or from 0.3.0, work until the tunnel does: closing them would split a running swarm.
+fn guards_public_links(store: &Store, cluster: &Cluster) -> bool {
+    // A node that is down, as during its upgrade, returns to its links.
+    let nodes = || store.nodes().filter(|node| node.addr.is_some() && !node.has_left());
+    let has_public_link = || nodes().nth(1).is_some() && nodes().any(|node| node.is_exposed());
+    Encryption::read(&cluster.spec.labels) != Ok(Encryption::Never)
+        && (cluster.tunnel.guards_public_links || cluster.tunnel.stage >= TunnelStage::Used || !has_public_link())
 }
 
 fn tunnel(store: &Store, cluster: &Cluster) -> SwarmTunnel {
@@ -130,7 +138,8 @@ fn tunnel(store: &Store, cluster: &Cluster) -> SwarmTunnel {
         (Prepared, false) if is_applied() => Off,
         _ => stage,
     };
-    SwarmTunnel { is_needed, stage: next, relay: relay(store, cluster.tunnel.relay) }
+    let relay = relay(store, cluster.tunnel.relay);
+    SwarmTunnel { is_needed, stage: next, relay, guards_public_links: guards_public_links(store, cluster) }
 }
 
 /// Chooses a manager, because no manager is behind a router. It stays as long as it works.

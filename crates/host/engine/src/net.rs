@@ -12,6 +12,7 @@ mod connections;
 mod core;
 mod create;
 mod data_path;
+mod denied;
 mod doctor;
 mod endpoint;
 mod error;
@@ -35,6 +36,7 @@ mod shown;
 mod spec;
 mod store;
 mod swarm_names;
+mod user_rules;
 
 pub(crate) use self::core::ns_of;
 pub use error::NetError;

@@ -207,6 +207,18 @@ pub trait NetHost: Send + Sync {
     /// The failed system call.
     fn connect_docker_user(&self, families: &[Family]) -> Result<bool, KernelError>;
 
+    /// Returns the administrator's table as a script of `nft`, which is empty if it has no rules. `None` if the table is missing.
+    ///
+    /// # Errors
+    /// The table cannot be read, or `nft` fails.
+    fn user_rules(&self, family: Family) -> Result<Option<String>, KernelError>;
+
+    /// Creates the administrator's table from such a script, unless it exists.
+    ///
+    /// # Errors
+    /// `nft` is missing, or refuses the script.
+    fn restore_user_rules(&self, family: Family, script: &str) -> Result<(), KernelError>;
+
     /// Sends ARP requests of the given size to peers on a link of the host, and returns the peers that answered. Takes
     /// about a second if some do not.
     ///

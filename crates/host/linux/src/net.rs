@@ -22,6 +22,7 @@ mod ns;
 mod route;
 mod seen;
 mod trace;
+mod user_rules;
 mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,6 +40,7 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, ipproto, listen,
 use skep_host_api::net::{FlowTarget, FoundObjects, KernelError, NetHost, TableWatch};
 use skep_netplan::doctor::{Features, ForeignChain, Obstacle, TracedPacket};
 use skep_netplan::drift::ObservedNetwork;
+use skep_netplan::host::USER_TABLE;
 use skep_netplan::nft::{Family, NftOp};
 use skep_netplan::state::{FoundPeers, Link, LinkKind};
 use skep_netplan::{Instance, Mac, NetnsState, NetworkStep, Ns};
@@ -538,6 +540,15 @@ impl NetHost for LinuxNet {
         let connected = self.spaces.run(&Ns::Host, || docker_user::connect(families));
         let added = connected.map_err(|e| KernelError::new("send forwarded packets through the chain", "DOCKER-USER", e))?;
         Ok(!added.is_empty())
+    }
+
+    fn user_rules(&self, family: Family) -> Result<Option<String>, KernelError> {
+        self.spaces.run(&Ns::Host, || user_rules::list(family)).map_err(|e| KernelError::new("list table", USER_TABLE, e))
+    }
+
+    fn restore_user_rules(&self, family: Family, script: &str) -> Result<(), KernelError> {
+        let restored = self.spaces.run(&Ns::Host, || user_rules::restore(family, script));
+        restored.map_err(|e| KernelError::new("restore table", USER_TABLE, e))
     }
 
     fn answers(

@@ -1,9 +1,11 @@
 //! Turns the observations of a host into findings, each with its cause and a remedy. Reports only what was observed.
 
 mod commands;
+mod denied;
 mod firewall;
 mod tunnel;
 
+pub use denied::DenialCheck;
 pub use firewall::{
     ConnectionState, FirewallCheck, FirewallFault, FirewallHost, FirewallProgram, NeededTraffic, Obstacle, TracedPacket,
 };

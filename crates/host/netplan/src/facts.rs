@@ -1,5 +1,6 @@
 //! Inputs of network planning: this node's membership, the data plane from the managers, bridges and containers.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use serde::{Deserialize, Serialize};
@@ -235,6 +236,19 @@ pub struct OpenPort {
     pub port: u16,
 }
 
+/// A published port that a rule of the host's firewall denies.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct DeniedPort {
+    /// Protocol.
+    pub protocol: Protocol,
+    /// Host port.
+    pub port: u16,
+    /// IP version of the clients.
+    pub version: IpVersion,
+    /// Link on which their packets arrive.
+    pub link: String,
+}
+
 /// A container with its own network namespace.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContainerNetworks {
@@ -332,6 +346,8 @@ pub struct Facts {
     pub managed: Managed,
     /// Packets with this mark reach all ports of containers.
     pub accept_mark: Option<MarkMatch>,
+    /// Published ports that stay closed.
+    pub denied: BTreeSet<DeniedPort>,
     /// Membership; `None` outside a swarm.
     pub member: Option<SwarmMember>,
     /// Bridges of this host.

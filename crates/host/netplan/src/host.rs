@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use skep_types::net::Pairing;
-use skep_types::underlay::{Nat, TunnelStage};
+use skep_types::underlay::{Nat, PlainLinks, TunnelStage};
 use skep_types::{IpNet, Ipv4Net, Ipv6Net, NodeId};
 
 use crate::arrival;
@@ -17,6 +17,7 @@ use crate::instance::Instance;
 use crate::state::{Link, LinkAddress, LinkKind, Mac, NetnsState, PortMode, Route};
 use crate::version::IpVersion;
 
+mod closed;
 mod members;
 mod mesh;
 mod ports;
@@ -73,15 +74,19 @@ pub fn host(facts: &Facts) -> NetnsState {
 pub(crate) struct Kept {
     /// The inputs on which all results depend.
     basis: (Instance, Option<NodeId>, Option<Pairing>),
-    /// The same for the way to other nodes: the stage, this node's translation, and the relay.
-    way: Option<(TunnelStage, Nat, Option<NodeId>)>,
+    /// The same for the way to other nodes: the stage, the plain links, this node's translation, and the relay.
+    way: Option<(TunnelStage, PlainLinks, Nat, Option<NodeId>)>,
     remote: remote::RemoteEntries,
     ports: BTreeMap<IpVersion, ports::PortMaps>,
 }
 
 pub(crate) fn plan(facts: &Facts, kept: &mut Kept) -> NetnsState {
     let basis = (facts.instance, facts.member.as_ref().map(|member| member.node), facts.mesh_pairing().copied());
-    let way = facts.member.as_ref().map(|member| member.plane.underlay).map(|own| (own.stage, own.path.nat, own.relay));
+    let way = facts
+        .member
+        .as_ref()
+        .map(|member| member.plane.underlay)
+        .map(|own| (own.stage, own.plain_links, own.path.nat, own.relay));
     if kept.basis != basis || kept.way != way {
         *kept = Kept { basis, way, ..Kept::default() };
     }

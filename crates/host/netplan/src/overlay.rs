@@ -18,7 +18,7 @@ use skep_types::dataplane::{DataPlane, OverlayEndpoint};
 use skep_types::list::List;
 use skep_types::net::Pairing;
 use skep_types::swarm_host::DEFAULT_NETWORK;
-use skep_types::underlay::TunnelStage;
+use skep_types::underlay::{PlainLinks, TunnelStage};
 
 use crate::facts::{EndpointNetwork, Facts};
 use crate::host;
@@ -74,7 +74,7 @@ pub(crate) fn plan(facts: &Facts, id: &str, kept: &mut Entries) -> Option<NetnsS
 pub(crate) struct Entries {
     pairing: Option<Pairing>,
     bridged: bool,
-    stage: TunnelStage,
+    way: (TunnelStage, PlainLinks),
     endpoints: Locations<OverlayEndpoint>,
     neighbours: OrdMap<(String, IpAddr), Mac>,
     fdb: OrdMap<(String, Mac), FdbEntry>,
@@ -82,9 +82,9 @@ pub(crate) struct Entries {
 
 impl Entries {
     fn follow(&mut self, plane: &DataPlane, endpoints: &List<OverlayEndpoint>, pairing: Option<Pairing>, bridged: bool) {
-        let stage = plane.underlay.stage;
-        if self.pairing != pairing || self.bridged != bridged || self.stage != stage {
-            *self = Self { pairing, bridged, stage, ..Self::default() };
+        let way = (plane.underlay.stage, plane.underlay.plain_links);
+        if self.pairing != pairing || self.bridged != bridged || self.way != way {
+            *self = Self { pairing, bridged, way, ..Self::default() };
         }
         let neighbour_dev = if bridged { BRIDGE } else { VXLAN };
         let moves = self.endpoints.follow(endpoints, &plane.peers);
@@ -101,7 +101,7 @@ impl Entries {
             set(
                 &mut self.fdb,
                 (VXLAN.to_owned(), mac),
-                moved.new.map(|peer| FdbEntry { dst: plane.underlay.destination(&peer), bridged }),
+                moved.new.and_then(|peer| plane.underlay.destination(&peer)).map(|dst| FdbEntry { dst, bridged }),
             );
         }
     }

@@ -191,7 +191,7 @@ impl Recovery<'_> {
         let effect = if self.body.replace {
             "This swarm takes over its backups, certificates, schedules and alerts."
         } else {
-            "The services have their real secrets, and can reach everything that those open."
+            "The services answer requests, but cannot connect to anything outside of this swarm."
         };
         let question = describe(&view) + effect;
         if has_yes {

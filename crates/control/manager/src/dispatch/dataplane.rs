@@ -120,6 +120,8 @@ pub(super) fn underlay(cluster: &Cluster, node: &Node) -> PlaneUnderlay {
         path: NodePath { probing: Probing::default(), ..node.path() },
         floating: cluster.way_in.floating.filter(|_addr| cluster.way_in.holder == Some(node.id)),
         is_withdrawn: !node.wants_visitors(),
+        plain_links: cluster.tunnel.plain_links(node),
+        is_confined: cluster.recovery.as_ref().is_some_and(|state| state.is_trial),
     }
 }
 

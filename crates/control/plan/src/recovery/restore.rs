@@ -15,7 +15,7 @@ use skep_types::spec::{Labels, MountKind, ServiceSpec};
 use skep_types::stack_plan::StackService;
 use skep_types::stamp::VolumeFiles;
 use skep_types::stored_backup::StoredBackup;
-use skep_types::{NodeId, OriginId};
+use skep_types::{NetworkId, NodeId, OriginId};
 
 use super::nodes::{Successors, node_with};
 use crate::{stack, volume};
@@ -58,7 +58,7 @@ pub fn plan(
         planner.plan.volumes.values_mut().for_each(|volume| volume.directory = None);
     }
     for (name, stack) in &stacks {
-        planner.add_stack(name, stack);
+        planner.add_stack(name, stack, !request.replaces);
     }
     let Planner { mut plan, .. } = planner;
     let incomplete = stacks.iter().filter(|(name, _)| plan.stacks.get(*name).is_some_and(|missing| !missing.is_empty()));
@@ -195,9 +195,27 @@ impl Planner<'_> {
         Ok(())
     }
 
-    fn add_stack(&mut self, name: &str, saved: &SavedStack) {
+    /// Returns a network of a service whose packets bypass the rules that confine a rehearsal.
+    fn unconfined_network(&self, spec: &ServiceSpec) -> Option<String> {
+        spec.task.networks.iter().find_map(|attachment| {
+            if attachment.target == NetworkId::HOST {
+                return attachment.target.predefined_name().map(str::to_owned);
+            }
+            let network = &self.saved.networks.iter().find(|network| network.id == attachment.target)?.spec;
+            network.each_host.as_ref().is_some_and(|local| local.driver != "bridge").then(|| network.name.clone())
+        })
+    }
+
+    fn add_stack(&mut self, name: &str, saved: &SavedStack, is_trial: bool) {
         let store = self.store;
-        let is_missing = |name: &str| store.service_by_name(name).is_none();
+        let mut left_out = BTreeSet::new();
+        for service in &saved.services {
+            if is_trial && let Some(network) = self.unconfined_network(&service.spec) {
+                left_out.insert(service.spec.name.as_str());
+                self.plan.differences.push((service.spec.name.clone(), Difference::Unconfined(network)));
+            }
+        }
+        let is_missing = |name: &str| store.service_by_name(name).is_none() && !left_out.contains(name);
         let mut all: Vec<StackService> =
             saved.services.iter().map(|one| StackService { spec: one.spec.clone(), ..StackService::default() }).collect();
         stack::protect_again(store, &mut all);

@@ -264,3 +264,22 @@ fn rehearsal_never_becomes_the_production_unnoticed() {
     create(&mut new, old.service_by_name("db").unwrap().spec.clone());
     assert!(planned(&new, &saved, true).unwrap_err().starts_with("this swarm is a rehearsal"));
 }
+
+#[test]
+fn rehearsal_leaves_out_a_service_on_the_network_of_the_host() {
+    let mut old = swarm(7, 1);
+    ["mail", "web"].into_iter().for_each(|name| add(&mut old, name, None, Vec::new()));
+    let mut saved = save(&old);
+    let services = &mut saved.stacks.get_mut("shop").unwrap().services;
+    let host = skep_types::spec::NetworkAttachmentSpec {
+        target: skep_types::NetworkId::HOST,
+        aliases: Vec::new(),
+        driver_opts: [].into(),
+    };
+    services[0].spec.task.networks.push(host);
+    services[1].after.push(StepDependency { service: "mail".into(), is_start_enough: false });
+    let plan = planned(&swarm(20, 1), &saved, false).unwrap();
+    assert!(matches!(&plan.stacks["shop"][..], [web] if web.spec.name == "web" && web.after.is_empty()));
+    assert_eq!(plan.differences, [("mail".to_owned(), Difference::Unconfined("host".into()))]);
+    assert_eq!(planned(&swarm(20, 1), &saved, true).unwrap().stacks["shop"].len(), 2);
+}

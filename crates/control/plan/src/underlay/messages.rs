@@ -4,7 +4,7 @@ use skep_options::encryption::Encryption;
 use skep_state::Store;
 use skep_types::NodeId;
 use skep_types::object::{Cluster, Node, NodeState};
-use skep_types::underlay::{Nat, TunnelStage, is_public};
+use skep_types::underlay::{Nat, PlaneUnderlay, TunnelStage, is_public};
 
 /// Max peers that a message names.
 const MAX_NAMED: usize = 3;
@@ -21,10 +21,21 @@ fn named(store: &Store, peers: &[NodeId]) -> Option<String> {
     (!names.is_empty()).then(|| names.join(", ") + more)
 }
 
-fn remedy(cluster: &Cluster, node: &Node) -> String {
+/// True if the probes that a node misses take the tunnel.
+fn misses_tunnel(store: &Store, cluster: &Cluster, node: &Node) -> bool {
+    let own = PlaneUnderlay {
+        stage: cluster.tunnel.stage,
+        plain_links: cluster.tunnel.plain_links(node),
+        ..PlaneUnderlay::default()
+    };
+    let mut silent = node.description.reach.silent.iter().filter_map(|id| store.node(*id));
+    silent.any(|peer| peer.addr.is_some_and(|addr| own.encrypts(addr, peer.path().nat)))
+}
+
+fn remedy(store: &Store, cluster: &Cluster, node: &Node) -> String {
     let port = cluster.data_path_port;
     let tunnel_port = port.saturating_add(1);
-    match (cluster.tunnel.stage >= TunnelStage::Used, node.underlay.seen_at) {
+    match (misses_tunnel(store, cluster, node), node.underlay.seen_at) {
         (true, Some(router)) if node.underlay.is_behind_router => {
             format!(
                 "its router ({router}) must let packets to UDP port {tunnel_port} out, and the other nodes must accept them; {DOCTOR}"
@@ -66,7 +77,8 @@ pub fn problem(store: &Store, node: &Node) -> Option<String> {
     let cluster = store.cluster().filter(|_cluster| node.state == NodeState::Ready)?;
     let reach = &node.description.reach;
     if let Some(peers) = named(store, &reach.silent) {
-        let remedy = private_manager(store, node).or_else(|| new_address(node)).unwrap_or_default() + &remedy(cluster, node);
+        let remedy =
+            private_manager(store, node).or_else(|| new_address(node)).unwrap_or_default() + &remedy(store, cluster, node);
         return Some(format!("it exchanges no packets of containers with {peers}: {remedy}"));
     }
     if node.message.starts_with(Node::CLONED) {
@@ -84,7 +96,7 @@ pub fn problem(store: &Store, node: &Node) -> Option<String> {
     }
     let peers = named(store, &reach.closed).filter(|_peers| cluster.tunnel.stage == TunnelStage::Prepared)?;
     Some(format!(
-        "it does not reach {peers} through the tunnel, so traffic between all nodes is not encrypted: allow UDP port {}; {DOCTOR}. To \
+        "it does not reach {peers} through the tunnel, so traffic between them is not encrypted: allow UDP port {}; {DOCTOR}. To \
          accept plain traffic: skep swarm update --encryption never",
         cluster.data_path_port.saturating_add(1)
     ))

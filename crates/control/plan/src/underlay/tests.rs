@@ -4,7 +4,7 @@ use skep_options::encryption::ENCRYPTION;
 use skep_types::Ipv4Net;
 use skep_types::object::ManagerStatus;
 use skep_types::spec::Availability;
-use skep_types::underlay::Reach;
+use skep_types::underlay::{PlainLinks, Reach};
 
 use super::*;
 
@@ -103,6 +103,24 @@ fn public_addresses_get_the_tunnel_stage_by_stage_and_keep_it() {
 }
 
 #[test]
+fn public_link_is_never_plain_unless_it_already_was() {
+    let links = |swarm: &Swarm| [1, 3].map(|id| swarm.cluster().tunnel.plain_links(&swarm.node(id)));
+    let mut swarm = Swarm::at(&[[10, 0, 0, 1], [10, 0, 0, 2], [203, 0, 113, 3]]);
+    assert_eq!(links(&swarm), [PlainLinks::Private, PlainLinks::None]);
+    swarm.misses(1, &[3]);
+    assert!(swarm.problem(1).contains("with n3 (203.0.113.3): allow UDP port 4790"), "{}", swarm.problem(1));
+    swarm.set("never");
+    assert_eq!(links(&swarm), [PlainLinks::All; 2]);
+    // A swarm of 0.3.0 that waits for a closed port has the same state.
+    swarm.set("auto");
+    swarm.edit(3, |node| node.state = NodeState::Down);
+    swarm.edit(3, |node| node.state = NodeState::Ready);
+    assert_eq!(links(&swarm), [PlainLinks::All; 2]);
+    assert_eq!(swarm.follow(&[1, 2, 3]), TunnelStage::Used);
+    assert_eq!(links(&swarm), [PlainLinks::Private, PlainLinks::None]);
+}
+
+#[test]
 fn closed_port_delays_the_tunnel_with_a_reason() {
     let mut swarm = Swarm::private(2);
     assert_eq!(swarm.problem(2), "");
@@ -133,9 +151,10 @@ fn foreign_source_means_a_router_only_if_no_probe_passes() {
     let mut swarm = Swarm::private(3);
     let translate = |node: &mut Node| node.underlay.seen_at = Some([203, 0, 113, 9].into());
     swarm.edit(2, translate);
-    assert_eq!(swarm.cluster().tunnel, SwarmTunnel::default());
+    let guarded = SwarmTunnel { guards_public_links: true, ..SwarmTunnel::default() };
+    assert_eq!(swarm.cluster().tunnel, guarded);
     swarm.misses(2, &[1, 3]);
-    assert_eq!(swarm.cluster().tunnel, SwarmTunnel { is_needed: true, stage: TunnelStage::Prepared, relay: None });
+    assert_eq!(swarm.cluster().tunnel, SwarmTunnel { is_needed: true, stage: TunnelStage::Prepared, ..guarded });
     // The next one is not probed in vain first.
     swarm.edit(3, translate);
     assert_eq!(swarm.cluster().tunnel.relay, Some(NodeId(1)));

@@ -100,6 +100,10 @@ fn on_each(work: impl Fn(usize) + Sync) {
     });
 }
 
+fn is_open(bed: &Testbed, host: &str, port: u16) -> bool {
+    std::net::TcpStream::connect_timeout(&(bed.host(host).address, port).into(), std::time::Duration::from_millis(300)).is_ok()
+}
+
 /// Uses every kind of traffic on each host, and checks that other ports stay closed.
 fn use_all_traffic(bed: &Testbed) {
     on_each(|index| {
@@ -123,11 +127,8 @@ fn use_all_traffic(bed: &Testbed) {
                 that(run.out.contains("root:"), run.err)
             });
         }
-        let connect = |port| {
-            std::net::TcpStream::connect_timeout(&(bed.host(host).address, port).into(), std::time::Duration::from_millis(300))
-        };
-        wait("the port for HTTPS", || connect(443).map_err(|e| e.to_string()));
-        assert!(connect(9000).is_err(), "the firewall of {host} is open");
+        wait("the port for HTTPS", || that(is_open(bed, host, 443), "closed"));
+        assert!(!is_open(bed, host, 9000), "the firewall of {host} is open");
     });
     wait("a report without firewalls", || {
         let run = bed.skep(HOST, &["network", "doctor"]);
@@ -172,16 +173,29 @@ fn commands_of_the_doctor_open_each_firewall_also_after_a_boot() {
             that(run.code == 1 && is_named, &run.out).map(|()| run.out)
         });
         assert!(!report.contains("except for"), "{report}");
-        let commands: Vec<&str> = report.lines().filter(|line| line.starts_with("      ")).collect();
-        shell(&bed, firewall, &format!("resume\n{}", commands.join("\n")));
+        let follow = |report: &str| {
+            let commands: Vec<&str> = report.lines().filter(|line| line.starts_with("      ")).collect();
+            shell(&bed, firewall, &format!("resume\n{}", commands.join("\n")));
+        };
+        follow(&report);
         bed.d(host, "network create later").ok();
         bed.d(host, &format!("run -d --name box --network later -p 8000:80 {server}")).ok();
+        if host == HOST {
+            assert!(!is_open(&bed, host, 8000), "ufw admits only the ports that were published");
+            follow(&doctor(&bed, host).out);
+        }
     });
     use_all_traffic(&bed);
     for firewall in FIREWALLS {
         shell(&bed, firewall, "nft flush ruleset; boot");
     }
     use_all_traffic(&bed);
+
+    // One task is on this host, and one on another.
+    shell(&bed, FIREWALLS[0], "ufw deny 8080; ufw deny 8081");
+    doctor_says(&bed, 0, "the published port 8081/tcp is closed");
+    assert_eq!([8080, 8081].map(|port| is_open(&bed, HOST, port)), [false; 2]);
+    wait("another port", || that(is_open(&bed, HOST, 8082), "closed"));
 
     // systemd-networkd deletes the routing rules of all other protocols.
     let rules = shell(&bed, FIREWALLS[0], "ip -details rule");

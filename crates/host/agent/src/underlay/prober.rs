@@ -57,6 +57,11 @@ fn expected(plane: &DataPlane) -> impl Iterator<Item = &Peer> {
     plane.peers.iter().filter(|peer| peer.path.probing == Probing::Expected)
 }
 
+/// Returns the peers that the next stage moves to the tunnel. Others do not delay it, because it changes nothing for them.
+fn plain(plane: &DataPlane) -> impl Iterator<Item = &Peer> {
+    expected(plane).filter(|peer| !plane.underlay.encrypts(peer.addr, peer.path.nat))
+}
+
 impl Prober {
     /// Returns the next round, or `None` if there is no peer to probe.
     pub(super) fn next(&mut self, plane: &DataPlane) -> Option<ProbeRound> {
@@ -67,12 +72,13 @@ impl Prober {
         self.turn = self.turn.wrapping_add(1);
         let suspects = self.misses.keys().filter_map(|node| plane.peers.get(node)).collect();
         let check = |peer: &Peer| {
-            let addr = plane.underlay.destination(peer);
-            Probe { node: peer.node, addr, uses_tunnel: addr != peer.addr }
+            let addr = plane.underlay.destination(peer)?;
+            Some(Probe { node: peer.node, addr, uses_tunnel: addr != peer.addr })
         };
-        let checks = share(peers, MAX_PEERS, self.turn).chain(share(suspects, MAX_SUSPECTS, self.turn)).map(check).collect();
+        let checks =
+            share(peers, MAX_PEERS, self.turn).chain(share(suspects, MAX_SUSPECTS, self.turn)).filter_map(check).collect();
         let is_preparing = plane.underlay.stage == TunnelStage::Prepared;
-        let untried = expected(plane).filter(|peer| is_preparing && !self.is_open(peer.node));
+        let untried = plain(plane).filter(|peer| is_preparing && !self.is_open(peer.node));
         let trials = untried.filter_map(|peer| Some(Probe { node: peer.node, addr: peer.path.tunnel?, uses_tunnel: true }));
         let sent = Sent { checks, trials: share(trials.collect(), MAX_PEERS, self.turn).collect() };
         let probes = sent.checks.iter().chain(&sent.trials).copied().collect();
@@ -120,7 +126,7 @@ impl Prober {
         };
         silent.truncate(MAX_REPORTED);
         let closed = self.trials.iter().filter(|(_, misses)| misses.is_some_and(|misses| misses >= CLOSED));
-        let is_prepared = stage == TunnelStage::Prepared && expected(plane).all(|peer| self.is_open(peer.node));
+        let is_prepared = stage == TunnelStage::Prepared && plain(plane).all(|peer| self.is_open(peer.node));
         Reach { stage, silent, peers, closed: closed.map(|(node, _)| *node).take(MAX_REPORTED).collect(), is_prepared }
     }
 }
@@ -129,7 +135,7 @@ impl Prober {
 mod tests {
     use std::net::Ipv4Addr;
 
-    use skep_types::underlay::NodePath;
+    use skep_types::underlay::{NodePath, PlainLinks};
 
     use super::*;
 
@@ -192,6 +198,16 @@ mod tests {
         assert_eq!(reach, Reach { stage: TunnelStage::Prepared, closed: vec![NodeId(2)], ..Reach::default() });
         let reach = run(&mut prober, &plane, 1, |_probe| true);
         assert_eq!(reach, Reach { stage: TunnelStage::Prepared, is_prepared: true, ..Reach::default() });
+    }
+
+    #[test]
+    fn public_peer_without_the_tunnel_is_silent_and_delays_no_other() {
+        let mut plane = plane(2, TunnelStage::Prepared);
+        plane.underlay.plain_links = PlainLinks::Private;
+        plane.peers.change(&NodeId(1), |peer| peer.addr = Ipv4Addr::new(10, 0, 0, 1));
+        plane.peers.change(&NodeId(2), |peer| peer.addr = Ipv4Addr::new(203, 0, 113, 2));
+        let reach = run(&mut Prober::default(), &plane, CLOSED + 1, |probe| !probe.uses_tunnel || probe.node == NodeId(1));
+        assert_eq!((reach.silent, reach.is_prepared), (vec![NodeId(2)], true));
     }
 
     #[test]

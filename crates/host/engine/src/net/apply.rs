@@ -17,8 +17,11 @@ impl Core {
     /// Applies the desired state to all namespaces, or only to the given ones. Continues after failures and returns them; the
     /// next pass tries again.
     pub(super) fn reconcile(&mut self, only: Option<&BTreeSet<Ns>>) -> Vec<NetError> {
-        let facts = self.facts();
         let picked = |ns: &Ns| only.is_none_or(|set| set.contains(ns));
+        if picked(&Ns::Host) {
+            self.trace_new_ports();
+        }
+        let facts = self.facts();
         let mut errors = Vec::new();
         let desired = self.desired(&facts, &picked);
         for ns in desired.keys().filter(|ns| matches!(ns, Ns::Overlay(_))) {

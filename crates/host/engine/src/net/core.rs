@@ -17,6 +17,7 @@ use skep_types::IpNet;
 use tokio::sync::Notify;
 
 use super::data_path::BlockedPort;
+use super::denied::Denials;
 use super::member_files::{self, StoredMember};
 use super::proxy::Proxies;
 use super::store::NetworkStore;
@@ -40,6 +41,7 @@ pub(super) struct Core {
     pub(super) instance: Instance,
     /// True if another engine on this host needs its IP rules for bridged packets.
     pub(super) foreign_bridge_filter: bool,
+    pub(super) denials: Denials,
     /// True if the kernel supports IPv6.
     pub(super) ipv6: bool,
     /// True if the kernel supports nftables egress hooks.
@@ -111,6 +113,7 @@ impl Core {
             config,
             instance,
             foreign_bridge_filter: false,
+            denials: Denials::default(),
             ipv6,
             egress,
             store,
@@ -132,6 +135,7 @@ impl Core {
             proxies: BTreeMap::new(),
             fixed_addresses: None,
         };
+        core.restore_user_rules();
         core.avoid_foreign_bridges()?;
         core.predefined()?;
         core.adopt()?;
@@ -233,6 +237,7 @@ impl Core {
             foreign_bridge_filter: self.foreign_bridge_filter,
             managed: self.config.managed,
             accept_mark: self.config.accept_mark,
+            denied: self.denials.denied.clone(),
             member: self.member.clone(),
             bridges,
             parents,

@@ -52,6 +52,29 @@ fn check_firewall(core: &Mutex<Core>) -> Result<Option<FirewallFault>, NetError>
     Ok(super::doctor::trace(&*host, check)?.node_fault())
 }
 
+/// Saves the administrator's rules, at most once in a turn.
+struct Saver {
+    is_due: bool,
+    saved: Instant,
+}
+
+impl Saver {
+    fn follow(&mut self, core: &Mutex<Core>, has_new_rules: bool) {
+        self.is_due |= has_new_rules;
+        if !self.is_due || self.saved.elapsed() < TURN {
+            return;
+        }
+        *self = Self { is_due: false, saved: Instant::now() };
+        let tables = lock(core).user_rules();
+        for error in tables.iter().filter_map(|table| table.save().err()) {
+            tracing::warn!(
+                error = &error as &dyn std::error::Error,
+                "network: cannot save the rules in SKEP-USER for the next boot"
+            );
+        }
+    }
+}
+
 /// Starts the guard thread, which ends with the network manager. It blocks in the kernel, so it needs its own thread.
 pub(super) fn start(core: Weak<Mutex<Core>>, host: &Arc<dyn NetHost>, fault: SharedFault) {
     let watch = host.watch().inspect_err(|e| {
@@ -63,14 +86,16 @@ pub(super) fn start(core: Weak<Mutex<Core>>, host: &Arc<dyn NetHost>, fault: Sha
         let mut is_disconnected = false;
         let mut traced = Instant::now();
         let mut has_new_rules = true;
+        let mut saver = Saver { is_due: true, saved: Instant::now() };
         while core.strong_count() > 0 {
             let changed = turn(&mut watch);
             let Some(core) = core.upgrade() else { return };
+            saver.follow(&core, changed);
             has_new_rules |= changed;
             if traced.elapsed() >= FIREWALL[usize::from(!has_new_rules)] {
                 (traced, has_new_rules) = (Instant::now(), false);
                 // The doctor reports rules that cannot be read.
-                let found = check_firewall(&core).unwrap_or_default();
+                let found = super::denied::refresh(&core).and_then(|()| check_firewall(&core)).unwrap_or_default();
                 *lock(&fault) = found;
             }
             let look = |ns: &Ns, sysctls| lock(&core).check(ns, sysctls);
@@ -194,6 +219,9 @@ impl Core {
         if matches!(ns, Ns::Sandbox(_)) && gone.iter().any(|(_, kind)| *kind == LinkKind::Given) {
             // The host end is also gone. The check of the host's namespace finds this and creates both ends again.
             return false;
+        }
+        if *ns == Ns::Host {
+            self.restore_user_rules();
         }
         // Errors are logged and retried.
         self.reconcile(Some(&touched));

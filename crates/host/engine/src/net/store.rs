@@ -24,6 +24,10 @@ impl NetworkStore {
         Ok(Self { dir })
     }
 
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.dir.join(name)
+    }
+
     pub(super) fn load<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, NetError> {
         let path = self.dir.join(name);
         let failed = |e: io::Error| NetError::host("read", path.display().to_string(), e);

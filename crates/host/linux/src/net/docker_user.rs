@@ -25,7 +25,7 @@ const USER: &str = "DOCKER-USER";
 const KNOWN: [&str; 4] = ["INPUT", FORWARD, "OUTPUT", USER];
 /// User data that `nft` shows as a comment: kind, length and text.
 const COMMENT: &[u8] = b"\x00\x10created by Skep\x00";
-const GETTABLE: u16 = 1;
+pub(super) const GETTABLE: u16 = 1;
 const TABLE_USERDATA: u16 = 6;
 const CHAIN_USERDATA: u16 = 12;
 const CHAIN_POLICY: u16 = 5;
@@ -93,7 +93,7 @@ pub(crate) fn remove(family: Family) -> io::Result<()> {
     if is_own(FORWARD) {
         delete_unused(socket, vec![delete_chain(FORWARD)])?;
     }
-    if objects(socket, GETTABLE, family)?.iter().any(|table| find(&attrs(table, 4), TABLE_USERDATA) == Some(COMMENT)) {
+    if objects(socket, GETTABLE, family, TABLE)?.iter().any(|table| find(&attrs(table, 4), TABLE_USERDATA) == Some(COMMENT)) {
         delete_unused(socket, vec![on_table(DELTABLE, ONLY_EMPTY, family)])?;
     }
     Ok(())
@@ -120,15 +120,15 @@ fn has_iptables() -> bool {
     std::env::split_paths(&path).chain(usual).any(|dir| dir.join("iptables").is_file())
 }
 
-/// Returns the table itself, its chains or its rules.
-fn objects(socket: &mut Socket, kind: u16, family: Family) -> io::Result<Vec<Vec<u8>>> {
+/// Returns a table itself, its chains or its rules.
+pub(super) fn objects(socket: &mut Socket, kind: u16, family: Family, table: &str) -> io::Result<Vec<Vec<u8>>> {
     let mut all = socket.dump_whole(|| {
         let mut msg = Msg::new((SUBSYSTEM << 8) | kind, DUMP).raw(&[family_number(family), 0, 0, 0]);
-        msg.text(1, TABLE);
+        msg.text(1, table);
         msg
     })?;
     // The kernel selects only rules by their table.
-    all.retain(|body| find(&attrs(body, 4), 1).map(text).as_deref() == Some(TABLE));
+    all.retain(|body| find(&attrs(body, 4), 1).map(text).as_deref() == Some(table));
     Ok(all)
 }
 
@@ -138,7 +138,7 @@ fn chains(socket: &mut Socket, family: Family) -> io::Result<Chains> {
         let accepts = find(&fields, CHAIN_POLICY).is_none_or(|policy| policy == 1u32.to_be_bytes());
         Some((text(find(&fields, 3)?), accepts && find(&fields, CHAIN_USERDATA) == Some(COMMENT)))
     };
-    Ok(objects(socket, GETCHAIN, family)?.iter().filter_map(chain).collect())
+    Ok(objects(socket, GETCHAIN, family, TABLE)?.iter().filter_map(chain).collect())
 }
 
 /// Returns the handles of the rules that send forwarded packets through the chain.
@@ -149,7 +149,7 @@ fn jumps(socket: &mut Socket, family: Family) -> io::Result<Vec<Vec<u8>>> {
             && expressions(&fields).iter().any(|(name, data)| name == "immediate" && target(data).as_deref() == Some(USER));
         if is_jump { find(&fields, RULE_HANDLE).map(<[u8]>::to_vec) } else { None }
     };
-    Ok(objects(socket, GETRULE, family)?.iter().filter_map(handle).collect())
+    Ok(objects(socket, GETRULE, family, TABLE)?.iter().filter_map(handle).collect())
 }
 
 /// Returns the chain to which an expression jumps.

@@ -55,7 +55,8 @@ pub(super) fn obstacles(packets: &[TracedPacket]) -> io::Result<Vec<Vec<Obstacle
                     program,
                     table: format!("{family} {}", chain.table),
                     chain: chain.name.clone(),
-                    rule_in: usual.dropped_in,
+                    names_port: usual.dropped_by.as_ref().is_some_and(|rule| rule.names_port),
+                    rule_in: usual.dropped_by.map(|rule| rule.chain),
                     is_certain: !passes(&run(true)),
                 });
             }
@@ -115,8 +116,15 @@ impl TracedTable {
 struct ChainEnds {
     accepts: bool,
     returns: bool,
-    /// The chain with a rule that drops it.
-    dropped_in: Option<String>,
+    dropped_by: Option<DroppingRule>,
+}
+
+/// A rule that drops a packet.
+#[derive(Clone)]
+struct DroppingRule {
+    chain: String,
+    /// See [`Obstacle::names_port`].
+    names_port: bool,
 }
 
 /// The way of one packet through a table.
@@ -139,6 +147,12 @@ impl Trace<'_> {
         ends
     }
 
+    /// True if a rule that drops the packet would let it pass with port 0, which no one denies on purpose.
+    fn names_port(&self, rule: &[u8]) -> bool {
+        let packet = &TracedPacket { port: Some(0), ..self.input.packet.clone() };
+        RuleInput { packet, ..*self.input }.evaluate(rule).is_none()
+    }
+
     fn rules(&mut self, name: &str, depth: usize) -> ChainEnds {
         let mut ends = ChainEnds::default();
         for rule in self.table.chains.get(name).into_iter().flatten() {
@@ -150,11 +164,13 @@ impl Trace<'_> {
             match &action {
                 RuleAction::Accept => ends.accepts = true,
                 RuleAction::Return => ends.returns = true,
-                RuleAction::Drop => ends.dropped_in = Some(name.to_owned()),
+                RuleAction::Drop => {
+                    ends.dropped_by = Some(DroppingRule { chain: name.to_owned(), names_port: self.names_port(rule) })
+                }
                 RuleAction::Jump(target) | RuleAction::Goto(target) => {
                     let inner = self.chain(target, depth + 1);
                     ends.accepts |= inner.accepts;
-                    ends.dropped_in = inner.dropped_in;
+                    ends.dropped_by = inner.dropped_by;
                     if matches!(action, RuleAction::Jump(_)) {
                         continues |= inner.returns;
                     } else {

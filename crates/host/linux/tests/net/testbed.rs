@@ -295,6 +295,18 @@ impl Host {
         self.start().await;
     }
 
+    /// Runs a command while the daemon is stopped.
+    pub(crate) async fn restart_after(&mut self, line: &str) {
+        self.manager = None;
+        self.command(line);
+        self.start().await;
+    }
+
+    /// Returns the daemon's copy of the administrator's rules.
+    pub(crate) fn saved_rules(&self) -> String {
+        std::fs::read_to_string(self.config.data_root.join("network/user-rules.json")).unwrap_or_default()
+    }
+
     /// Restarts the daemon with other settings.
     pub(crate) async fn restart_with(&mut self, change: impl FnOnce(&mut NetConfig)) {
         change(&mut self.config);

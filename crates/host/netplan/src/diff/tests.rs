@@ -176,6 +176,7 @@ pub(crate) fn facts(g: &mut Gen) -> Facts {
         foreign_bridge_filter: false,
         managed: Managed { rules: g.below(8) > 0, rules6: g.below(8) > 0, forwarding: g.below(8) > 0 },
         accept_mark: (g.below(8) == 0).then_some(MarkMatch { mark: 1, mask: 3 }),
+        denied: [].into(),
         member: (g.below(8) > 0).then_some(member),
         bridges,
         parents,

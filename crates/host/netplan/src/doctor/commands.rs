@@ -21,8 +21,10 @@ pub(super) enum Opening {
     Outgoing(String),
     /// Replies to these packets.
     Replies(String),
-    /// Connections to published ports behind a link.
-    Published(String),
+    /// Packets from the link of the routing mesh: requests that other nodes have admitted, and the replies of their tasks.
+    Mesh(String),
+    /// Connections to a port of the containers behind a link. Forward chains see it instead of the published one.
+    Published { protocol: Protocol, port: u16, link: String },
 }
 
 /// Removes repetitions and keeps the order.
@@ -40,7 +42,8 @@ pub(super) fn describe<'a>(openings: impl Iterator<Item = &'a Opening>) -> Strin
             format!("{} {port}{link}", protocol.as_str().to_uppercase())
         }
         Opening::Outgoing(_) | Opening::Replies(_) => "connections from containers".to_owned(),
-        Opening::Published(_) => "connections to published ports".to_owned(),
+        Opening::Mesh(_) => "requests through other nodes".to_owned(),
+        Opening::Published { protocol, port, .. } => format!("connections to the container port {port}/{}", protocol.as_str()),
     };
     unique(BTreeSet::from_iter(openings).into_iter().map(words).collect()).join(", ")
 }
@@ -89,9 +92,12 @@ fn ufw(opening: &Opening) -> String {
         Opening::Port { protocol, port, link: Some(link) } => {
             format!("ufw allow in on {} to any port {port} proto {}", link_word(link), protocol.as_str())
         }
-        Opening::Outgoing(link) => format!("ufw route allow in on {}", link_word(link)),
+        Opening::Outgoing(link) | Opening::Mesh(link) => format!("ufw route allow in on {}", link_word(link)),
         // ufw cannot select translated connections. Skep's own rules drop those to unpublished ports.
-        Opening::Replies(link) | Opening::Published(link) => format!("ufw route allow out on {}", link_word(link)),
+        Opening::Replies(link) => format!("ufw route allow out on {}", link_word(link)),
+        Opening::Published { protocol, port, link } => {
+            format!("ufw route allow out on {} to any port {port} proto {}", link_word(link), protocol.as_str())
+        }
     }
 }
 
@@ -111,7 +117,7 @@ fn firewalld(opening: &Opening, uplink: &str) -> Vec<String> {
             vec![change(format!("--zone=trusted --add-interface={}", link_word(link)))]
         }
         // Only with this setting does firewalld drop connections that other programs have translated.
-        Opening::Published(_) => {
+        Opening::Published { .. } | Opening::Mesh(_) => {
             vec!["sed -i 's/^StrictForwardPorts=.*/StrictForwardPorts=no/' /etc/firewalld/firewalld.conf".to_owned()]
         }
     }
@@ -125,9 +131,9 @@ fn nftables(obstacle: &Obstacle, opening: &Opening) -> [String; 2] {
             let link = link.as_ref().map(|link| format!("iifname {link:?} ")).unwrap_or_default();
             format!("{link}{} dport {port}", protocol.as_str())
         }
-        Opening::Outgoing(link) => format!("iifname {link:?}"),
+        Opening::Outgoing(link) | Opening::Mesh(link) => format!("iifname {link:?}"),
         Opening::Replies(link) => format!("oifname {link:?} ct state established,related"),
-        Opening::Published(_) => "ct status dnat".to_owned(),
+        Opening::Published { protocol, port, .. } => format!("ct status dnat {} dport {port}", protocol.as_str()),
     };
     // At the end of the chain, the rule leaves lists of blocked clients in force.
     let verb = if obstacle.rule_in.is_some() { "insert" } else { "add" };
@@ -146,9 +152,11 @@ fn iptables(obstacle: &Obstacle, opening: &Opening) -> (String, Vec<String>) {
             let link = link.as_ref().map(|link| format!("-i {} ", link_word(link))).unwrap_or_default();
             format!("{link}-p {} --dport {port}", protocol.as_str())
         }
-        Opening::Outgoing(link) => format!("-i {}", link_word(link)),
+        Opening::Outgoing(link) | Opening::Mesh(link) => format!("-i {}", link_word(link)),
         Opening::Replies(link) => format!("-o {} -m conntrack --ctstate RELATED,ESTABLISHED", link_word(link)),
-        Opening::Published(_) => "-m conntrack --ctstate DNAT".to_owned(),
+        Opening::Published { protocol, port, .. } => {
+            format!("-p {} --dport {port} -m conntrack --ctstate DNAT", protocol.as_str())
+        }
     };
     let chain = obstacle.chain.as_str();
     let position = match (&obstacle.rule_in, chain) {

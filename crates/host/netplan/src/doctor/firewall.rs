@@ -11,7 +11,7 @@ use skep_types::underlay::{Nat, TunnelStage};
 
 use super::Out;
 use super::commands::{self, Opening};
-use crate::facts::{Facts, SwarmMember};
+use crate::facts::{DeniedPort, EndpointNetwork, Facts, SwarmMember};
 use crate::host::{tunnel, vxlan_port};
 use crate::instance::DEFAULT_BRIDGES;
 use crate::version::IpVersion;
@@ -55,6 +55,22 @@ pub struct TracedPacket {
     pub port: Option<u16>,
     /// State of its connection.
     pub state: ConnectionState,
+}
+
+impl TracedPacket {
+    /// Returns the first packet of a client on another host.
+    pub(super) fn incoming(version: IpVersion, link: &str) -> Self {
+        Self {
+            version,
+            from: link.to_owned(),
+            to: String::new(),
+            source: None,
+            destination: None,
+            protocol: Protocol::Tcp,
+            port: None,
+            state: ConnectionState::New,
+        }
+    }
 }
 
 /// The program that manages a chain.
@@ -104,6 +120,8 @@ pub struct Obstacle {
     pub chain: String,
     /// The chain whose rule drops the packet; `None` if the policy does.
     pub rule_in: Option<String>,
+    /// That rule selects the packet's port, and not all ports or all but some.
+    pub names_port: bool,
     /// False if rules may accept some packets of this kind, for example those of certain clients.
     pub is_certain: bool,
 }
@@ -155,6 +173,7 @@ pub struct FirewallHost {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct FirewallCheck {
     uplink: String,
+    denied: BTreeSet<DeniedPort>,
     /// All kinds of traffic.
     pub needs: Vec<NeededTraffic>,
 }
@@ -163,7 +182,7 @@ impl FirewallCheck {
     /// Chooses the packets.
     #[must_use]
     pub fn plan(facts: &Facts, host: &FirewallHost) -> Self {
-        let mut check = Self { uplink: host.uplink.clone(), needs: Vec::new() };
+        let mut check = Self { uplink: host.uplink.clone(), denied: facts.denied.clone(), needs: Vec::new() };
         if let Some(member) = &facts.member {
             check.add_node_ports(facts, member, host);
         }
@@ -183,18 +202,53 @@ impl FirewallCheck {
         self.needs.push(NeededTraffic { packet, obstacles: Vec::new(), opening, is_used });
     }
 
-    /// Returns the first packet of a client on another host.
     fn incoming(&self, version: IpVersion) -> TracedPacket {
-        TracedPacket {
-            version,
-            from: self.uplink.clone(),
-            to: String::new(),
-            source: None,
-            destination: None,
-            protocol: Protocol::Tcp,
-            port: None,
-            state: ConnectionState::New,
+        TracedPacket::incoming(version, &self.uplink)
+    }
+
+    /// Adds the connections to the ports of containers behind a link.
+    fn add_published(
+        &mut self,
+        version: IpVersion,
+        (link, name): (&str, &str),
+        ports: BTreeSet<(Protocol, u16)>,
+        is_used: bool,
+    ) {
+        for (protocol, port) in ports {
+            let state = ConnectionState::Translated;
+            let packet = TracedPacket { to: link.to_owned(), protocol, port: Some(port), state, ..self.incoming(version) };
+            self.add(packet, Opening::Published { protocol, port, link: name.to_owned() }, is_used);
         }
+    }
+
+    /// True if no rule is needed for a published port: the administrator has closed it, or it has no clients on other hosts.
+    fn is_private(&self, version: IpVersion, address: Option<IpAddr>, protocol: Protocol, port: u16) -> bool {
+        address.is_some_and(|address| address.is_loopback())
+            || self.denied.contains(&DeniedPort { protocol, port, version, link: self.uplink.clone() })
+    }
+
+    /// Returns the ports of the tasks behind the routing mesh.
+    fn mesh_targets(&self, facts: &Facts, version: IpVersion) -> BTreeSet<(Protocol, u16)> {
+        let ports = facts.member.iter().filter_map(|member| member.plane.ingress.as_ref()).flat_map(|view| &view.ports);
+        let public =
+            ports.filter(|port| !self.is_private(version, port.host_ip.map(IpAddr::from), port.protocol, port.published));
+        public.map(|port| (port.protocol, port.target)).collect()
+    }
+
+    /// Returns the ports of the containers on a bridge to which published ports lead.
+    fn bridge_targets(&self, facts: &Facts, link: &str, version: IpVersion) -> BTreeSet<(Protocol, u16)> {
+        let network = EndpointNetwork::Bridge(link.to_owned());
+        let mut targets = BTreeSet::new();
+        for (container, endpoint) in facts.attached(&network) {
+            let addr = match version {
+                IpVersion::V4 => endpoint.net.map(|net| IpAddr::from(net.addr)),
+                IpVersion::V6 => endpoint.net6.map(|net| IpAddr::from(net.addr)),
+            };
+            let own = container.ports.iter().filter(|port| Some(port.addr) == addr);
+            let public = own.filter(|port| !self.is_private(version, Some(port.host_ip), port.protocol, port.host_port));
+            targets.extend(public.map(|port| (port.protocol, port.port)));
+        }
+        targets
     }
 
     fn add_node_ports(&mut self, facts: &Facts, member: &SwarmMember, host: &FirewallHost) {
@@ -252,8 +306,15 @@ impl FirewallCheck {
         }
         if let Some(ingress) = &member.plane.ingress {
             let mesh = facts.instance.mesh();
-            let packet = TracedPacket { to: mesh.clone(), state: ConnectionState::Translated, ..self.incoming(version) };
-            self.add(packet, Opening::Published(mesh), has_clients && !ingress.ports.is_empty());
+            let gwbridge =
+                facts.bridges.iter().find(|bridge| bridge.gwbridge).map_or(DEFAULT_BRIDGES[1], |bridge| &bridge.link);
+            for link in [mesh.as_str(), gwbridge] {
+                self.add_published(version, (link, link), self.mesh_targets(facts, version), has_clients);
+            }
+            let has_routes = member.plane.entry.as_ref().is_some_and(|entry| !entry.routes.is_empty());
+            let state = ConnectionState::Translated;
+            let packet = TracedPacket { to: gwbridge.to_owned(), state, ..TracedPacket::incoming(version, &mesh) };
+            self.add(packet, Opening::Mesh(mesh), has_clients && (has_routes || !ingress.ports.is_empty()));
         }
     }
 
@@ -277,15 +338,11 @@ impl FirewallCheck {
         }
         for (link, is_used) in links {
             let name = if has_pattern && link.starts_with(BRIDGE_PREFIX) { format!("{BRIDGE_PREFIX}*") } else { link.clone() };
+            self.add_published(version, (&link, &name), self.bridge_targets(facts, &link, version), is_used);
             let inward = TracedPacket { to: link.clone(), ..self.incoming(version) };
             let outward = TracedPacket { from: link, to: self.uplink.clone(), ..inward.clone() };
             self.add(outward, Opening::Outgoing(name.clone()), is_used);
-            self.add(
-                TracedPacket { state: ConnectionState::Established, ..inward.clone() },
-                Opening::Replies(name.clone()),
-                is_used,
-            );
-            self.add(TracedPacket { state: ConnectionState::Translated, ..inward }, Opening::Published(name), is_used);
+            self.add(TracedPacket { state: ConnectionState::Established, ..inward }, Opening::Replies(name), is_used);
         }
     }
 
@@ -295,7 +352,10 @@ impl FirewallCheck {
     pub fn node_fault(&self) -> Option<FirewallFault> {
         let is_fault = |need: &&NeededTraffic| {
             need.is_used
-                && !matches!(need.opening, Opening::Published(_) | Opening::Port { protocol: Protocol::Udp, .. })
+                && !matches!(
+                    need.opening,
+                    Opening::Published { .. } | Opening::Mesh(_) | Opening::Port { protocol: Protocol::Udp, .. }
+                )
                 && need.obstacles.iter().any(|obstacle| obstacle.is_certain && obstacle.own_chain().is_none())
         };
         let blocked = || self.needs.iter().filter(is_fault);
@@ -312,6 +372,15 @@ impl FirewallCheck {
 
     /// Adds the findings: one for each program, and others for the restrictions that an administrator has made.
     pub(super) fn report(&self, out: &mut Out) {
+        let denied: BTreeSet<_> = self.denied.iter().map(|denied| (denied.protocol, denied.port)).collect();
+        for (protocol, port) in denied {
+            let text = format!(
+                "the published port {port}/{} is closed, because a rule of the firewall denies it. To admit some clients, replace that \
+                 rule by one in the chain SKEP-USER",
+                protocol.as_str()
+            );
+            out.add(Severity::Note, "firewall", text);
+        }
         let mut groups: BTreeMap<_, Vec<(&NeededTraffic, &Obstacle)>> = BTreeMap::new();
         for need in &self.needs {
             for obstacle in &need.obstacles {
@@ -356,7 +425,14 @@ mod tests {
         let host = FirewallHost { foreign_links: vec![foreign.to_owned()], ..FirewallHost::default() };
         let mut check = FirewallCheck::plan(&Facts::default(), &host);
         let rule_in = rule_in.map(str::to_owned);
-        let obstacle = Obstacle { program, table: "ip filter".into(), chain: "FORWARD".into(), rule_in, is_certain: true };
+        let obstacle = Obstacle {
+            program,
+            table: "ip filter".into(),
+            chain: "FORWARD".into(),
+            rule_in,
+            names_port: false,
+            is_certain: true,
+        };
         check.needs.iter_mut().for_each(|need| need.obstacles = vec![obstacle.clone()]);
         let mut out = Out(Vec::new());
         check.report(&mut out);
@@ -376,6 +452,38 @@ mod tests {
         assert_eq!(first(None).as_deref(), Some("iptables -A FORWARD -i br-+ -j ACCEPT"));
         assert_eq!(first(Some("FORWARD")).as_deref(), Some("iptables -I FORWARD 2 -i br-+ -j ACCEPT"));
         assert_eq!(first(Some("DOCKER-USER")), None);
+    }
+
+    #[test]
+    fn commands_open_single_ports_and_none_that_is_denied() {
+        use skep_types::dataplane::{DataPlane, IngressPort, IngressView, SharedPart};
+
+        let protocol = Protocol::Tcp;
+        let port = |(published, target)| IngressPort {
+            protocol,
+            published,
+            target,
+            backends: [].into(),
+            host_ip: None,
+            prefer_local: false,
+            counted: false,
+        };
+        let ports = [(8080, 80), (5432, 5432)].map(port).into();
+        let subnet = skep_types::Ipv4Net::new([10, 0, 0, 0].into(), 24);
+        let ingress = IngressView { vni: 4096, subnet, ports, pairing: None, encrypted: false, mtu: None };
+        let plane = DataPlane { ingress: Some(SharedPart::new(ingress)), ..DataPlane::default() };
+        let member = Some(SwarmMember::new(skep_types::NodeId(1), [10, 9, 0, 1].into(), 1500, plane));
+        let denied = [DeniedPort { protocol, port: 5432, version: IpVersion::V4, link: String::new() }].into();
+        let check = FirewallCheck::plan(&Facts { member, denied, ..Facts::default() }, &FirewallHost::default());
+        let (program, table, chain) = (FirewallProgram::Ufw, "ip filter".into(), "FORWARD".into());
+        let obstacle = Obstacle { program, table, chain, rule_in: None, names_port: false, is_certain: true };
+        let translated = check.needs.iter().filter(|need| need.packet.state == ConnectionState::Translated);
+        let expected = [
+            "ufw route allow in on sking",
+            "ufw route allow out on docker_gwbridge to any port 80 proto tcp",
+            "ufw route allow out on sking to any port 80 proto tcp",
+        ];
+        assert_eq!(commands::accept(&translated.map(|need| (&obstacle, &need.opening)).collect(), ""), expected);
     }
 
     #[test]

@@ -66,14 +66,15 @@ impl RemoteEntries {
         self.groups.iter().filter(|(_, count)| **count > 0).map(|(group, _)| *group).collect()
     }
 
-    fn set_arrival_node(&mut self, facts: &Facts, addr: Ipv4Addr, dst: Ipv4Addr, is_present: bool) {
+    fn set_arrival_node(&mut self, facts: &Facts, addr: Ipv4Addr, dst: Option<Ipv4Addr>, is_present: bool) {
         let mac = Mac::of(addr);
         let mark = mark_of(facts.instance, addr).to_ne_bytes();
         let value = |bytes: &[u8]| is_present.then(|| Datum::Value(bytes.to_vec()));
         set(&mut self.marks, mac.0.to_vec(), value(&mark));
         set(&mut self.zones, mac.0.to_vec(), value(&zone_of(addr).to_ne_bytes()));
         set(&mut self.macs, mark.to_vec(), value(&mac.0));
-        set(&mut self.fdb, (facts.instance.mesh(), mac), is_present.then_some(FdbEntry { dst, bridged: false }));
+        let entry = if is_present { dst.map(|dst| FdbEntry { dst, bridged: false }) } else { None };
+        set(&mut self.fdb, (facts.instance.mesh(), mac), entry);
         self.set_neighbours(facts, addr, is_present.then_some(mac));
         let count = self.groups.entry(arrival::group(addr)).or_default();
         *count = if is_present { *count + 1 } else { count.saturating_sub(1) };

@@ -1,7 +1,7 @@
 //! Tables `ip skep` and `ip6 skep` of the host: rules for bridges, published ports and the routing mesh.
 
 use super::remote::RemoteEntries;
-use super::{mesh, tunnel, vxlan_port};
+use super::{closed, mesh, tunnel, vxlan_port};
 use crate::facts::{Bridge, Facts, GatewayMode, MarkMatch, SwarmMember, proto_number};
 use crate::nft::rule::{
     ESTABLISHED_RELATED, STATUS_DNAT, base, bits, dnat, iif, iif_not, in_net, in_set, join, key, l4proto, map, masked, oif,
@@ -51,6 +51,7 @@ fn of_version(facts: &Facts, remote: &RemoteEntries, version: IpVersion, state: 
     let table = state.tables.entry((version.family(), instance.table())).or_default();
     links(&bridges, table);
     host_ports(facts, version, table);
+    closed::add(facts, version, table);
     let mut raw = Vec::new();
     if version == IpVersion::V4 {
         // The kernel always drops such IPv6 packets.

@@ -242,6 +242,29 @@ mod tests {
     }
 
     #[test]
+    fn packets_for_a_public_peer_take_the_tunnel_or_no_way() {
+        use skep_types::dataplane::OverlayEndpoint;
+        use skep_types::underlay::PlainLinks;
+
+        let (private, public, inside) = ([10, 9, 0, 2], [203, 0, 113, 2], [255, 199, 0, 2]);
+        let sent_to = |stage, plain_links, addr: [u8; 4]| {
+            let mut facts = facts(false, Some(1));
+            let plane = &mut facts.member.as_mut().unwrap().plane;
+            (plane.underlay.stage, plane.underlay.plain_links) = (stage, plain_links);
+            plane.peers.change_each(|peer| (peer.addr, peer.path.tunnel) = (addr.into(), Some(inside.into())));
+            let (addr, task_name) = (Ipv4Addr::new(10, 0, 1, 4), String::new());
+            let task = OverlayEndpoint { addr, node: NodeId(2), task_name, container: None, aliases: Vec::new(), addr6: None };
+            plane.networks[0] = plane.networks[0].with(|view| view.endpoints = [task].into());
+            overlay::overlay(&facts, &NET.to_string()).unwrap().fdb.values().next().map(|entry| entry.dst.octets())
+        };
+        assert_eq!(sent_to(TunnelStage::Off, PlainLinks::Private, public), None);
+        assert_eq!(sent_to(TunnelStage::Prepared, PlainLinks::Private, public), Some(inside));
+        assert_eq!(sent_to(TunnelStage::Prepared, PlainLinks::None, private), Some(inside));
+        assert_eq!(sent_to(TunnelStage::Prepared, PlainLinks::Private, private), Some(private));
+        assert_eq!(sent_to(TunnelStage::Prepared, PlainLinks::All, public), Some(public));
+    }
+
+    #[test]
     fn stages_of_the_tunnel_replace_no_link_and_no_peer() {
         let at = |stage| {
             let mut facts = facts(false, Some(1));

@@ -95,6 +95,14 @@ fn target_and_key_file_bring_everything_back_and_a_rehearsal_writes_nothing() {
     assert_eq!(new("skep service exec shop_db cat /d/rows /run/secrets/password").ok(), "ordershidden");
     assert_eq!(new("skep service exec shop_web cat /web.conf /u/file").ok(), "settingspicture");
     assert!(!shop.directory.exists());
+    let outside = std::net::TcpListener::bind((shop.bed.playground.place.machine(), 0)).expect("a port");
+    outside.set_nonblocking(true).expect("set");
+    let is_reached_by = |service: &str| {
+        let address = outside.local_addr().expect("bound");
+        let _ = new(&format!("skep service exec {service} timeout 2 nc {} {}", address.ip(), address.port()));
+        outside.accept().is_ok()
+    };
+    assert!(!is_reached_by("shop_web") && !is_reached_by("shop_db"));
     assert!(recover("--rehearse --yes").ok().contains("This swarm has all services"));
     let next_run = || new("skep service inspect -f {{.Schedule.NextRun}} shop_mail").ok();
     let planned = next_run();
@@ -106,6 +114,7 @@ fn target_and_key_file_bring_everything_back_and_a_rehearsal_writes_nothing() {
     recover("--replace --yes").fails("this swarm is a rehearsal");
     let _ = new("skep swarm leave --force && skep volume prune --all --force").ok();
     let _ = recover("--replace --yes").ok();
+    assert!(is_reached_by("shop_web"));
     assert_eq!(new("skep service exec shop_db cat /d/rows").ok(), "orders");
     assert_eq!(shop.rows(), "orders");
     new("skep stack restore shop").fails("shop_uploads on worker1 gets the files of");

@@ -190,8 +190,8 @@ fn network_doctor_reports_firewall_link_and_mtu_faults() {
     };
     nft(&w, "add table inet fw");
     nft(&w, "add chain inet fw forward { type filter hook forward priority 0; policy drop; }");
-    finds(&bed, &[], &["chain inet fw forward", "ct status dnat accept"]);
-    nft(&w, "add rule inet fw forward ct status dnat accept");
+    finds(&bed, &[], &["chain inet fw forward", r#"iifname "sking" accept"#]);
+    nft(&w, "add rule inet fw forward iifname sking accept");
     finds(&bed, &[], &["drops connections from containers."]);
     nft(&w, "add rule inet fw forward iifname { docker0, docker_gwbridge } accept");
     nft(&w, "add rule inet fw forward ct state established accept");

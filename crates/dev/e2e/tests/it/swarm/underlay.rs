@@ -199,6 +199,28 @@ fn switch_to_encryption_loses_no_request_and_ends_all_plain_traffic() {
 }
 
 #[test]
+fn public_node_without_the_tunnel_gets_no_traffic_and_leaves_the_others_encrypted() {
+    let Some(bed) = hosts(NetworkKind::Public) else { return };
+    let sh = |line: &str| bed.sh("manager", line);
+    on(&bed, "worker2", "nft add table ip wall ; add chain ip wall in { type filter hook input priority 0 ; } ; add rule ip wall in udp dport 4790 drop").ok();
+    let tap = Tap::on(&bed, "manager");
+    sh("skep swarm init --dispatcher-heartbeat 25s").ok();
+    ["worker2", "worker1"].into_iter().for_each(|host| join(&bed, host, "worker"));
+    sh("skep network create -d overlay --attachable back").ok();
+    sh("skep run -d --name app --network back busybox sleep 9999").ok();
+    bed.sh("worker1", "skep run -d --name db --network back busybox sleep 9999").ok();
+    let (app, db) = (inside(&bed, "manager", "app", 9000), inside(&bed, "worker1", "db", 9000));
+    heard("the query", &app, address(&bed, "worker1", "db", "back"), &db, "secret-query");
+    bed.await_text("manager", "skep swarm status", ENCRYPTED);
+    bed.await_text("manager", "skep why", "worker2: it exchanges no packets of containers with");
+    bed.await_text("manager", "skep why", "allow UDP port 4790");
+    assert!(!tap.saw("secret-query"));
+    on(&bed, "worker2", "nft delete table ip wall").ok();
+    serve(&bed, "");
+    await_tasks(&bed.address("manager"), 3);
+}
+
+#[test]
 fn requests_avoid_a_firewalled_node_and_lost_hosts_without_a_quorum() {
     let Some(bed) = hosts(NetworkKind::Private) else { return };
     bed.form(3);
