@@ -156,6 +156,8 @@ pub struct CheckResult {
     pub status: Option<u16>,
     /// Without a status: `connection`, `certificate` or `protocol`.
     pub problem: Option<String>,
+    /// The connection was refused: no program listens.
+    pub is_refused: bool,
     /// The problem for people.
     pub error: Option<String>,
     /// Milliseconds.

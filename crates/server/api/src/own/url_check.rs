@@ -36,6 +36,9 @@ const DNS_LIMIT: Duration = Duration::from_secs(2);
 /// The reason why there is no status: a word for programs, and a text.
 type CheckError = (&'static str, String);
 
+/// The word for a refused connection. Clients get it as the problem `connection`, which they already know.
+const REFUSED: &str = "refused";
+
 /// An address to request.
 #[derive(Debug, PartialEq, Eq)]
 struct Address {
@@ -70,7 +73,10 @@ impl Address {
     /// Requests the address at a node, and returns the status.
     async fn request(&self, node: IpAddr) -> Result<u16, CheckError> {
         let stream = TcpStream::connect((node, self.port)).await;
-        let stream = stream.map_err(|e| ("connection", format!("no connection: {e}")))?;
+        let stream = stream.map_err(|e| {
+            let word = if e.kind() == std::io::ErrorKind::ConnectionRefused { REFUSED } else { "connection" };
+            (word, format!("no connection: {e}"))
+        })?;
         if !self.is_encrypted {
             return self.status(stream).await;
         }
@@ -141,12 +147,14 @@ pub(crate) async fn check(State(app): State<ApiState>, body: JsonBody) -> Handle
         (result.unwrap_or_else(|_| Err(late())), begin.elapsed())
     };
     let ((result, duration), dns_error) = tokio::join!(request, address.dns_error());
+    let is_refused = matches!(result, Err((REFUSED, _)));
     let (status, problem, error) = match result {
         Ok(status) => (Some(status), None, None),
+        Err((REFUSED, error)) => (None, Some("connection".to_owned()), Some(error)),
         Err((problem, error)) => (None, Some(problem.to_owned()), Some(error)),
     };
     let duration = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-    Ok(Json(CheckResult { status, problem, error, duration, dns_error }).into_response())
+    Ok(Json(CheckResult { status, problem, is_refused, error, duration, dns_error }).into_response())
 }
 
 /// Requests an address of a stack at a node.
@@ -208,7 +216,7 @@ mod tests {
         assert_eq!(error.0, "protocol", "{error:?}");
         server.await.expect("the server has ended");
         let error = address.request(Ipv4Addr::LOCALHOST.into()).await.expect_err("closed");
-        assert_eq!(error.0, "connection", "{error:?}");
+        assert_eq!(error.0, REFUSED, "{error:?}");
     }
 
     #[tokio::test]

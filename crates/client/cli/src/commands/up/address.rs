@@ -6,25 +6,23 @@ use futures_util::stream::{StreamExt, iter};
 use serde_json::Value;
 use skep_options::hosts;
 use skep_own_api::entry::{CheckBody, CheckResult, EntryView};
+use skep_types::answers::Answer;
 
 use super::text;
 use crate::app::{App, Failure};
 use crate::client::{Client, ClientError, query};
 use crate::commands::stack::plan::NAMESPACE;
 use crate::options::filter;
+use crate::output::warn;
 
 /// Max requests for an address that does not answer. The nodes learn within a moment where a new service runs.
 const ATTEMPTS: usize = 5;
-/// The same for a proxy that waits for a new application. With `PAUSE`, these are the two minutes that an update has.
+/// The same for an application that is starting. With `PAUSE`, these are the two minutes that an update has.
 const ATTEMPTS_AT_START: usize = 120;
-/// The statuses with which a proxy says that its application does not answer.
-const GATEWAY_ERRORS: std::ops::RangeInclusive<u16> = 502..=504;
 /// Max requests at the same time. Over SSH, each is a connection of its own.
 const PARALLEL: usize = 8;
 /// Time between two requests for an address.
 const PAUSE: std::time::Duration = std::time::Duration::from_secs(1);
-/// First HTTP status that means an error of the server.
-const SERVER_ERROR: u16 = 500;
 
 /// An address at which a service answers.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,6 +31,8 @@ pub(crate) struct ServiceAddress {
     pub(crate) url: String,
     /// The host name, if the address has one.
     host: Option<String>,
+    /// The service keeps running, and has no port at which it cannot be requested. So it is of no use if all its addresses refuse.
+    must_listen: bool,
 }
 
 /// The result of a request.
@@ -50,12 +50,15 @@ pub(crate) fn addresses(services: &[Value], node: &str) -> Vec<ServiceAddress> {
     for service in services {
         let name = text(&service["Spec"]["Name"]);
         let hosts = text(&service["Spec"]["Labels"][hosts::HOST]);
+        let ports = || service["Endpoint"]["Ports"].as_array().into_iter().flatten();
+        let is_job = ["ReplicatedJob", "GlobalJob"].iter().any(|mode| !service["Spec"]["Mode"][mode].is_null());
+        let must_listen = !is_job && ports().all(|port| port["PublishMode"] != "host" && port["HostIP"].is_null());
         for host in hosts.split(',').map(str::trim).filter(|host| !host.is_empty()) {
             let url = format!("https://{}", host.trim_end_matches('/'));
             let host = host.split('/').next().map(str::to_owned);
-            all.push(ServiceAddress { service: name.to_owned(), url, host });
+            all.push(ServiceAddress { service: name.to_owned(), url, host, must_listen: false });
         }
-        for port in service["Endpoint"]["Ports"].as_array().into_iter().flatten() {
+        for port in ports() {
             let published = port["PublishedPort"].as_u64().unwrap_or(0);
             if published == 0 || port["PublishMode"] == "host" {
                 continue;
@@ -67,7 +70,7 @@ pub(crate) fn addresses(services: &[Value], node: &str) -> Vec<ServiceAddress> {
                 ("tcp", _) => format!("http://{node}:{published}"),
                 _ => format!("{protocol}://{node}:{published}"),
             };
-            all.push(ServiceAddress { service: name.to_owned(), url, host: None });
+            all.push(ServiceAddress { service: name.to_owned(), url, host: None, must_listen });
         }
     }
     all
@@ -120,35 +123,81 @@ pub(super) async fn check_all(app: &App, addresses: Vec<ServiceAddress>, startin
     iter(addresses).map(check).buffered(PARALLEL).collect().await
 }
 
+/// Returns the `judged` services that refuse connections at all their addresses. One such port among others is common, as for a debugger.
+fn closed_services(all: &[CheckedAddress], judged: &BTreeSet<String>) -> BTreeSet<String> {
+    let is_closed = |one: &CheckedAddress| one.address.must_listen && one.response.is_refused;
+    let mut closed: BTreeSet<String> =
+        all.iter().map(|one| &one.address.service).filter(|name| judged.contains(*name)).cloned().collect();
+    for one in all.iter().filter(|one| !is_closed(one)) {
+        closed.remove(&one.address.service);
+    }
+    closed
+}
+
+/// Gives closed services the time of a start. Without a health check, a task counts as running before its program listens.
+pub(super) async fn await_ports(app: &App, all: &mut [CheckedAddress], judged: &BTreeSet<String>) {
+    for service in closed_services(all, judged) {
+        warn(&format!("Waiting until {service} accepts connections"));
+    }
+    for _ in ATTEMPTS..ATTEMPTS_AT_START {
+        let closed = closed_services(all, judged);
+        if closed.is_empty() {
+            return;
+        }
+        tokio::time::sleep(PAUSE).await;
+        for one in all.iter_mut().filter(|one| closed.contains(&one.address.service)) {
+            if !request(app, &one.address.url).await.is_refused {
+                one.response = check(app, &one.address.url, true).await;
+            }
+        }
+    }
+}
+
+/// Describes the failures of the `judged` services.
+pub(super) fn errors(all: &[CheckedAddress], judged: &BTreeSet<String>) -> Vec<String> {
+    let closed = closed_services(all, judged).into_iter().map(|service| {
+        format!(
+            "{service} is deployed, but refuses connections at all its published ports. Its program must listen on 0.0.0.0, at the \
+             port after the colon in ports"
+        )
+    });
+    all.iter().filter_map(|one| one.error(judged)).chain(closed).collect()
+}
+
+async fn request(app: &App, url: &str) -> CheckResult {
+    match app.unversioned().post_as("/skep/v1/entry/check", &CheckBody { url: url.to_owned() }).await {
+        Ok(response) => response,
+        // Docker cannot do it.
+        Err(ClientError::Refused { status: 404 | 501, .. }) => CheckResult::default(),
+        Err(e) => CheckResult { error: Some(Failure::from(e).message), ..CheckResult::default() },
+    }
+}
+
 async fn check(app: &App, url: &str, is_starting: bool) -> CheckResult {
     // Other protocols have no requests, and a wildcard stands for many names.
     if !url.starts_with("http") || url.contains('*') {
         return CheckResult::default();
     }
-    let mut response = CheckResult::default();
-    for attempt in 0..ATTEMPTS_AT_START {
-        if attempt >= ATTEMPTS && !(is_starting && response.status.is_some_and(|status| GATEWAY_ERRORS.contains(&status))) {
+    let mut response = request(app, url).await;
+    for attempt in 1..ATTEMPTS_AT_START {
+        let is_awaited = is_starting && response.status.map(Answer::Status).is_some_and(Answer::is_of_start);
+        if !has_failed(&response) || (attempt >= ATTEMPTS && !is_awaited) {
             break;
         }
-        if attempt > 0 {
-            tokio::time::sleep(PAUSE).await;
-        }
-        response = match app.unversioned().post_as("/skep/v1/entry/check", &CheckBody { url: url.to_owned() }).await {
-            Ok(response) => response,
-            // Docker cannot do it.
-            Err(ClientError::Refused { status: 404 | 501, .. }) => return CheckResult::default(),
-            Err(e) => CheckResult { error: Some(Failure::from(e).message), ..CheckResult::default() },
-        };
-        if !has_failed(&response) {
-            break;
-        }
+        tokio::time::sleep(PAUSE).await;
+        response = request(app, url).await;
     }
     response
 }
 
+/// Returns the status if it is an error of the server.
+fn bad_status(response: &CheckResult) -> Option<u16> {
+    response.status.filter(|status| !Answer::Status(*status).is_good())
+}
+
 /// True if the service itself may have a problem. One that does not use HTTP, or waits for its certificate, has none.
 fn has_failed(response: &CheckResult) -> bool {
-    response.status.is_some_and(|status| status >= SERVER_ERROR) || response.problem.as_deref() == Some("connection")
+    bad_status(response).is_some() || response.problem.as_deref() == Some("connection")
 }
 
 impl CheckedAddress {
@@ -171,10 +220,10 @@ impl CheckedAddress {
     }
 
     /// Describes an error status, if the address belongs to one of the `judged` services.
-    pub(super) fn error(&self, judged: &BTreeSet<String>) -> Option<String> {
+    fn error(&self, judged: &BTreeSet<String>) -> Option<String> {
         let ServiceAddress { service, url, .. } = &self.address;
-        let status = self.response.status.filter(|status| *status >= SERVER_ERROR && judged.contains(service))?;
-        Some(format!("{service} is deployed, but {url} answers with status {status}"))
+        let status = bad_status(&self.response)?;
+        judged.contains(service).then(|| format!("{service} is deployed, but {url} answers with status {status}"))
     }
 
     /// Returns the service if its host name has no certificate yet.
@@ -238,6 +287,26 @@ mod tests {
         let expected = ["https://a.test", "https://b.test/api", "http://10.0.0.1", "http://10.0.0.1:8080", "udp://10.0.0.1:53"];
         assert_eq!(urls(std::slice::from_ref(&web), "10.0.0.1"), expected);
         assert!(urls(&[web], "fd00::1").contains(&"http://[fd00::1]:8080".to_owned()));
+    }
+
+    #[test]
+    fn service_fails_only_if_all_its_ports_refuse() {
+        let mut services = [
+            service("closed", "", &[(1, "tcp", "ingress"), (2, "tcp", "ingress")]),
+            service("debugger", "", &[(3, "tcp", "ingress"), (80, "tcp", "ingress")]),
+            service("bound", "", &[(4, "tcp", "ingress")]),
+            service("job", "", &[(5, "tcp", "ingress")]),
+        ];
+        services[2]["Endpoint"]["Ports"][0]["HostIP"] = json!("127.0.0.1");
+        services[3]["Spec"]["Mode"] = json!({"ReplicatedJob": {}});
+        let checked = |address: ServiceAddress| {
+            let response = CheckResult { is_refused: address.url != "http://n", ..CheckResult::default() };
+            CheckedAddress { address, response }
+        };
+        let all: Vec<CheckedAddress> = addresses(&services, "n").into_iter().map(checked).collect();
+        let found = errors(&all, &all.iter().map(|one| one.address.service.clone()).collect());
+        assert!(matches!(&found[..], [one] if one.starts_with("closed is deployed, but refuses")), "{found:?}");
+        assert!(errors(&all, &BTreeSet::new()).is_empty());
     }
 
     #[test]
