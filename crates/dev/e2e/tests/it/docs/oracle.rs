@@ -1,6 +1,8 @@
 //! The promise of `docs/compose.md`: containers see the same under `skep up` on three hosts as under Docker Compose on one. The hosts
 //! share no files, and none of the three has the projects.
 
+mod lives;
+
 use std::collections::BTreeMap;
 
 use skep_e2e::client::unpacked;
@@ -14,6 +16,8 @@ const SWARM: [&str; 3] = ["node1", "node2", "node3"];
 const SINGLE: &str = "node4";
 /// The computer from which `skep up` runs.
 const LAPTOP: &str = "node5";
+/// The address of [`super::mirror`].
+const REGISTRY: &str = "192.0.2.10:5000";
 const PROJECTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/docs/projects");
 /// All ports that the projects publish.
 const PORTS: &str = "2283 3000 4000 5678 8001 8002 8080 8101 8102 8104 8105 8107 8108 8110 8111 8112 8113 8115 8116 9000";
@@ -49,28 +53,38 @@ fn must(bed: &mut Testbed, host: &str, command: &str) -> String {
     output.trim().to_owned()
 }
 
+fn start_daemon(bed: &mut Testbed, host: &str) {
+    must(bed, host, &format!("export DOCKER_HOST=unix://$DIR/{host}.sock DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1"));
+    let options = format!("-H $DOCKER_HOST -H unix:///run/skep/docker.sock --insecure-registry {REGISTRY}");
+    must(bed, host, &format!("skep daemon {options} > /run/journal 2>&1 &"));
+    must(bed, host, "until skep ping; do sleep 0.1; done");
+}
+
 /// Starts the daemons, and forms the swarm.
 fn start(bed: &mut Testbed) -> Option<()> {
     let (_, programs) = unpacked().into_iter().next()?;
-    let probe = images::busybox()?.file("/probe", include_bytes!("projects/probe.sh").to_vec(), 0o755);
-    std::fs::write(bed.dir.join("probe.tar"), images::archive(&probe, "base:1")).expect("written");
     let (skep, programs) = (testbed::binary().display().to_string(), programs.display());
     must(bed, SINGLE, &format!("ln -s {skep} {programs}/bin/docker $DIR/bin && mkdir ~/.docker"));
     must(bed, SINGLE, &format!("ln -s {programs}/libexec/docker/cli-plugins ~/.docker"));
     for host in SWARM.into_iter().chain([SINGLE]) {
-        must(bed, host, &format!("export DOCKER_HOST=unix://$DIR/{host}.sock DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1"));
-        must(bed, host, "skep daemon -H $DOCKER_HOST -H unix:///run/skep/docker.sock > /run/journal 2>&1 &");
-        must(bed, host, "until skep ping; do sleep 0.1; done");
-    }
-    for host in [SWARM[0], SINGLE] {
-        let file = r#"FROM base:1\nSTOPSIGNAL KILL\nENTRYPOINT ["/probe"]\n"#;
-        must(bed, host, &format!("skep load -i $DIR/probe.tar && printf '{file}' | skep build -t probe:1 -"));
+        start_daemon(bed, host);
     }
     must(bed, SWARM[0], "skep swarm init --advertise-addr 192.0.2.11");
     for host in &SWARM[1..] {
         must(bed, host, "skep swarm join --token SWMTKN-1-… 192.0.2.11:2377");
     }
     must(bed, LAPTOP, "export DOCKER_HOST=unix://$DIR/node1.sock");
+    Some(())
+}
+
+/// Provides the projects and their image.
+fn check_out(bed: &mut Testbed) -> Option<()> {
+    let probe = images::busybox()?.file("/probe", include_bytes!("projects/probe.sh").to_vec(), 0o755);
+    std::fs::write(bed.dir.join("probe.tar"), images::archive(&probe, "base:1")).expect("written");
+    for host in [SWARM[0], SINGLE] {
+        let file = r#"FROM base:1\nSTOPSIGNAL KILL\nENTRYPOINT ["/probe"]\n"#;
+        must(bed, host, &format!("skep load -i $DIR/probe.tar && printf '{file}' | skep build -t probe:1 -"));
+    }
     for host in [SINGLE, LAPTOP] {
         must(bed, host, &format!("PROJECTS={PROJECTS}{CHECK_OUT}"));
         must(bed, host, "skep volume create sentry-data");
@@ -131,7 +145,7 @@ mod long {
             return skip(why);
         }
         let bed = &mut Testbed::new("docs/compose.md", 5);
-        if start(bed).is_none() {
+        if start(bed).and_then(|()| check_out(bed)).is_none() {
             return skip("needs busybox, and the clients that `cargo xtask test` unpacks");
         }
         must(bed, SINGLE, "each docker compose up --detach --build");
