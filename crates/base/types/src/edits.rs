@@ -19,7 +19,7 @@ use crate::list::List;
 
 /// Version of the edits and of the digests. Managers send edits only to agents with the same version, so it must be raised with each
 /// change of the types in a data plane.
-pub const EDITS_FORMAT: u32 = 4;
+pub const EDITS_FORMAT: u32 = 5;
 
 /// Changes of the endpoints and of the services of an overlay network.
 type OverlayEdit = (ListEdit<OverlayEndpoint>, ListEdit<ServiceView, ListEdit<Ipv4Addr>>);

@@ -203,7 +203,7 @@ fn edits_need_the_same_format_and_the_same_base() {
     assert_eq!(edits.apply(&versions[0], digest), None);
     assert_eq!(
         (EDITS_FORMAT, digest),
-        (4, 12_554_819_628_618_761_128),
+        (5, 7_242_181_875_628_537_208),
         "another digest needs another format, or mixed swarms reconnect at each change"
     );
 }
