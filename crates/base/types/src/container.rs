@@ -19,6 +19,8 @@ pub use crate::volume::VolumeInfo;
 
 /// Label of a task's container, with the ID of the task.
 pub const TASK_LABEL: &str = "com.docker.swarm.task.id";
+/// Label of a task's container, with the name of its service.
+pub const SERVICE_LABEL: &str = "com.docker.swarm.service.name";
 /// Label of a container that runs for one client, as with `service run`. Its task starts when that client has attached, and its output
 /// waits for the client without a time limit.
 pub const ATTACHED_LABEL: &str = "com.skep.run.attached";

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use skep_types::NetworkId;
 pub(crate) use skep_types::container::TASK_LABEL;
-use skep_types::container::{ContainerConfig, CreateContainer, FileMount, HostConfig, NetworkJoin, PortMap};
+use skep_types::container::{ContainerConfig, CreateContainer, FileMount, HostConfig, NetworkJoin, PortMap, SERVICE_LABEL};
 use skep_types::control::Assignment;
 use skep_types::health::BUSY_LABEL;
 use skep_types::spec::{ContainerSpec, PublishMode};
@@ -20,7 +20,7 @@ pub(crate) fn request(assignment: &Assignment, c: &ContainerSpec) -> CreateConta
         ("com.docker.swarm.task.name".to_owned(), task.container_name()),
         ("com.docker.swarm.node.id".to_owned(), node),
         ("com.docker.swarm.service.id".to_owned(), task.service.to_string()),
-        ("com.docker.swarm.service.name".to_owned(), task.service_name.to_string()),
+        (SERVICE_LABEL.to_owned(), task.service_name.to_string()),
     ]);
     labels.extend(spec.can_be_busy.then(|| (BUSY_LABEL.to_owned(), String::new())));
     let driver_opts = |id: NetworkId| {

@@ -9,7 +9,7 @@ use rustix::fs::statvfs;
 use skep_cli::output::human::unsigned_size;
 use skep_engine::Engine;
 use skep_runner::{DiskState, TaskRunner};
-use skep_types::container::ContainerState;
+use skep_types::container::{ContainerState, SERVICE_LABEL};
 use skep_types::history::COMPOSE_LABEL;
 use skep_types::host::{MIN_FREE_SPACE, low_space};
 use tokio::time::Instant;
@@ -76,8 +76,7 @@ fn large_layers(engine: &Engine) -> Vec<String> {
         .into_iter()
         .filter(|info| info.state == ContainerState::Running && info.config.labels.contains_key(COMPOSE_LABEL));
     let large = tasks.filter(|info| is_large(&info.id));
-    let services: BTreeSet<String> =
-        large.filter_map(|mut info| info.config.labels.remove("com.docker.swarm.service.name")).collect();
+    let services: BTreeSet<String> = large.filter_map(|mut info| info.config.labels.remove(SERVICE_LABEL)).collect();
     services.into_iter().collect()
 }
 

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use skep_types::container::SERVICE_LABEL;
 use skep_types::history::{COMPOSE_LABEL, STACK_LABEL};
 use skep_types::spec::Labels;
 
@@ -23,7 +24,7 @@ impl StackMember {
     /// Reads the labels of a container.
     #[must_use]
     pub fn of(labels: &Labels) -> Option<Self> {
-        let service = labels.get(COMPOSE_LABEL).and(labels.get("com.docker.swarm.service.name")).cloned();
+        let service = labels.get(COMPOSE_LABEL).and(labels.get(SERVICE_LABEL)).cloned();
         Some(Self { prefix: format!("{}_", labels.get(STACK_LABEL)?), service })
     }
 

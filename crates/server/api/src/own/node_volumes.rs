@@ -10,7 +10,7 @@ use axum::response::IntoResponse;
 use serde::Deserialize;
 use skep_own_api::volumes::{Kept, NodeVolume, RemainingVolumes, StandbyCopy, UseBody};
 use skep_types::Time;
-use skep_types::container::{ContainerInfo, VolumeInfo};
+use skep_types::container::{ContainerInfo, SERVICE_LABEL, VolumeInfo};
 use skep_types::control::{Code, ControlRequest, ControlResponse};
 use skep_types::volume::is_on_disk;
 use tokio::time::{Instant, timeout_at};
@@ -27,8 +27,6 @@ use crate::swarm::nodes;
 
 /// Time for measuring the sizes of all volumes. A volume with a million files takes longer, and the client waits.
 const MEASURING: Duration = Duration::from_secs(2);
-/// Label of a task's container with the name of its service.
-const SERVICE: &str = "com.docker.swarm.service.name";
 
 /// Query of `GET /skep/v1/volumes`.
 #[derive(Deserialize)]
@@ -140,7 +138,7 @@ fn row(volume: &VolumeInfo, containers: &[ContainerInfo], size: Option<u64>) -> 
     let users: Vec<&ContainerInfo> = containers.iter().filter(uses).collect();
     // Clients of the swarm socket can give their containers any label.
     let tasks = users.iter().filter(|c| !skep_types::swarm_host::is_swarm_container(&c.id, &c.config.labels));
-    let services: BTreeSet<&String> = tasks.filter_map(|c| c.config.labels.get(SERVICE)).collect();
+    let services: BTreeSet<&String> = tasks.filter_map(|c| c.config.labels.get(SERVICE_LABEL)).collect();
     NodeVolume {
         name: volume.name.clone(),
         driver: volume.driver().to_owned(),
@@ -162,7 +160,7 @@ mod tests {
     fn volume_names_the_services_of_its_containers() {
         let container = |service: &str, volume: &str, pid| {
             let mut container = ContainerInfo { pid, ..ContainerInfo::default() };
-            container.config.labels.insert(SERVICE.to_owned(), service.to_owned());
+            container.config.labels.insert(SERVICE_LABEL.to_owned(), service.to_owned());
             container.mounts.push(MountPoint { kind: "volume".to_owned(), name: volume.to_owned(), ..MountPoint::default() });
             container
         };
