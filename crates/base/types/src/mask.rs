@@ -152,11 +152,16 @@ impl Mask {
         }
     }
 
-    /// Adds the content of a secret: one password, or lines with settings or a key.
+    /// Adds the content of a secret: one password, a key, or settings as in INI, JSON and YAML.
     fn add_file(&mut self, text: &str) {
         self.add(!text.trim().contains('\n'), text);
         for line in text.lines() {
             self.add_setting(line);
+            for field in line.split([',', '{', '}', '[', ']']) {
+                let (name, value) = field.split_once(':').unwrap_or(("", field));
+                let [name, value] = [name, value].map(|part| part.trim().trim_matches(['"', '\'']));
+                self.add(is_sensitive(name), value);
+            }
         }
     }
 
@@ -179,8 +184,11 @@ impl Mask {
 
     fn add_logins(&mut self, text: &str) {
         for rest in text.split("://").skip(1) {
-            let password = login(rest).and_then(|login| login.split_once(':')).map(|(_, password)| password);
-            let secrets = password.into_iter().chain(tokens(rest).into_iter().map(|token| &rest[token]));
+            // Generated passwords often have signs that a URL must escape. Its parser then quotes a part as the port or the host.
+            let word = rest.split_whitespace().next().unwrap_or_default();
+            let password = word.rsplit_once('@').and_then(|(login, _)| login.split_once(':')).map(|(_, password)| password);
+            let parts = password.into_iter().flat_map(|password| password.split(['/', '?', '#', '@', ':']));
+            let secrets = password.into_iter().chain(parts).chain(tokens(rest).into_iter().map(|token| &rest[token]));
             self.0.extend(secrets.filter(|secret| secret.len() >= MIN_SECRET).map(str::to_owned));
         }
     }
@@ -226,19 +234,21 @@ mod tests {
         let container = &mut spec.container;
         container.image = "shop:2026-12-21".to_owned();
         container.env = words(
-            "DB_PW=can1 ANY=canary-02 URL=pg://me:can3@db/x?token=can13 PORT=8080 DATA=/var/lib/data TAG=2026-12-21 KEY_FILE=/run/secrets/key",
+            "DB_PW=can1 ANY=canary-02 URL=pg://me:can3@db/x?token=can13 RAW=pg://me:can14/can15@db PORT=8080 DATA=/var/lib/data TAG=2026-12-21 KEY_FILE=/run/secrets/key",
         );
         container.args = words("--requirepass can4 --token=can5 -p 6379 --save");
         container.health = Some(HealthConfig { test: words("CMD cli -a canary-06 -p'canary-07'"), ..HealthConfig::default() });
         let volume_options = [("o".to_owned(), "vers=3,password=can8".to_owned())].into();
         container.mounts = vec![Mount { volume_options, ..Mount::default() }];
         spec.log_options.insert("splunk-token".to_owned(), "can9".to_owned());
-        Mask::of_task("web", &spec, [&b"can10\n"[..], &b"[db]\npassword = \"can11\"\ncanary-12\n"[..]])
+        let json = r#"{"db":{"password":"can16","user":"canary-17","port":8080}}"#;
+        let files = ["can10\n", "[db]\npassword = \"can11\"\ncanary-12\n", json, "db:\n  token: 'can18'\n"];
+        Mask::of_task("web", &spec, files.map(str::as_bytes))
     }
 
     #[test]
     fn each_kind_of_secret_is_hidden() {
-        let secrets = "can1 canary-02 can3 can4 can5 canary-06 canary-07 can8 can9 can10 can11 canary-12 can13";
+        let secrets = "can1 canary-02 can3 can4 can5 canary-06 canary-07 can8 can9 can10 can11 canary-12 can13 can14 can15 can16 canary-17 can18";
         for secret in secrets.split(' ') {
             assert_eq!(mask().apply(&format!("denied: ä{secret}!")), "denied: ä•••!", "{secret}");
         }
@@ -248,7 +258,7 @@ mod tests {
 
     #[test]
     fn ports_paths_and_names_stay() {
-        let text = "shop:2026-12-21 cannot bind 8080 or 6379, read /var/lib/data or /run/secrets/key with vers=3 in [db]";
+        let text = "shop:2026-12-21 cannot bind 8080 or 6379, read /var/lib/data or /run/secrets/key with vers=3 and a password in [db]";
         assert_eq!(mask().apply(text), text);
     }
 
