@@ -247,6 +247,8 @@ pub struct DeniedPort {
     pub version: IpVersion,
     /// Link on which their packets arrive.
     pub link: String,
+    /// The address of the host that they call. `None` stands for any.
+    pub address: Option<IpAddr>,
 }
 
 /// A container with its own network namespace.

@@ -192,7 +192,7 @@ fn commands_of_the_doctor_open_each_firewall_also_after_a_boot() {
     use_all_traffic(&bed);
 
     // One task is on this host, and one on another.
-    shell(&bed, FIREWALLS[0], "ufw deny 8080; ufw deny 8081");
+    shell(&bed, FIREWALLS[0], &format!("ufw deny 8080; ufw deny to {} port 8081", bed.host(HOST).address));
     doctor_says(&bed, 0, "the published port 8081/tcp is closed");
     assert_eq!([8080, 8081].map(|port| is_open(&bed, HOST, port)), [false; 2]);
     wait("another port", || that(is_open(&bed, HOST, 8082), "closed"));

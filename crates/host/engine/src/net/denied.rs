@@ -1,6 +1,7 @@
 //! Follows which published ports the host's firewall denies. A new port is traced before it opens, and the guard repeats that for all ports.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 
 use skep_host_api::net::NetHost;
@@ -14,7 +15,8 @@ use super::NetError;
 use super::core::Core;
 
 type Ports = BTreeSet<(Protocol, u16)>;
-type Links = BTreeSet<String>;
+/// The addresses of links, by their names.
+type Links = BTreeMap<String, Vec<IpAddr>>;
 
 /// The results of the traces.
 #[derive(Debug, Default)]
@@ -31,7 +33,8 @@ fn client_links(host: &dyn NetHost) -> Result<Links, NetError> {
     // The host's ends of veth pairs have only link-local addresses, of IPv6.
     let with_address = found.addresses.iter().filter(|address| address.net.addr.is_ipv4() && !address.net.addr.is_loopback());
     let links = with_address.map(|address| &address.dev).chain(&found.uplink);
-    Ok(links.filter(|link| !found.own.contains(*link)).cloned().collect())
+    let addresses = |link: &String| found.addresses.iter().filter(|one| one.dev == *link).map(|one| one.net.addr).collect();
+    Ok(links.filter(|link| !found.own.contains(*link)).map(|link| (link.clone(), addresses(link))).collect())
 }
 
 /// Reads the `links` if there are none yet.

@@ -1,7 +1,8 @@
 //! Finds the published ports that the host's firewall denies by their number, as after `ufw deny 5432`. A policy or a rule for all ports does
 //! not count: as in Docker, a published port needs no rule in the input chain.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use skep_types::spec::Protocol;
 
@@ -14,13 +15,17 @@ use crate::version::IpVersion;
 pub struct DenialCheck(Vec<DeniedPort>);
 
 impl DenialCheck {
-    /// Chooses a packet for each port on each link.
+    /// Chooses a packet for each port on each link, and one for each address of the link, which a rule may name.
     #[must_use]
-    pub fn plan(ports: &BTreeSet<(Protocol, u16)>, links: &BTreeSet<String>) -> Self {
+    pub fn plan(ports: &BTreeSet<(Protocol, u16)>, links: &BTreeMap<String, Vec<IpAddr>>) -> Self {
         let mut all = Vec::new();
         for &(protocol, port) in ports {
             for version in [IpVersion::V4, IpVersion::V6] {
-                all.extend(links.iter().map(|link| DeniedPort { protocol, port, version, link: link.clone() }));
+                for (link, addresses) in links {
+                    let own = addresses.iter().copied().filter(|address| address.is_ipv4() == (version == IpVersion::V4));
+                    let denied = |address| DeniedPort { protocol, port, version, link: link.clone(), address };
+                    all.extend(own.map(Some).chain([None]).map(denied));
+                }
             }
         }
         Self(all)
@@ -32,6 +37,7 @@ impl DenialCheck {
         let packet = |one: &DeniedPort| TracedPacket {
             protocol: one.protocol,
             port: Some(one.port),
+            destination: one.address,
             ..TracedPacket::incoming(one.version, &one.link)
         };
         self.0.iter().map(packet).collect()

@@ -224,7 +224,7 @@ impl FirewallCheck {
     /// True if no rule is needed for a published port: the administrator has closed it, or it has no clients on other hosts.
     fn is_private(&self, version: IpVersion, address: Option<IpAddr>, protocol: Protocol, port: u16) -> bool {
         address.is_some_and(|address| address.is_loopback())
-            || self.denied.contains(&DeniedPort { protocol, port, version, link: self.uplink.clone() })
+            || self.denied.contains(&DeniedPort { protocol, port, version, link: self.uplink.clone(), address: None })
     }
 
     /// Returns the ports of the tasks behind the routing mesh.
@@ -473,7 +473,7 @@ mod tests {
         let ingress = IngressView { vni: 4096, subnet, ports, pairing: None, encrypted: false, mtu: None };
         let plane = DataPlane { ingress: Some(SharedPart::new(ingress)), ..DataPlane::default() };
         let member = Some(SwarmMember::new(skep_types::NodeId(1), [10, 9, 0, 1].into(), 1500, plane));
-        let denied = [DeniedPort { protocol, port: 5432, version: IpVersion::V4, link: String::new() }].into();
+        let denied = [DeniedPort { protocol, port: 5432, version: IpVersion::V4, link: String::new(), address: None }].into();
         let check = FirewallCheck::plan(&Facts { member, denied, ..Facts::default() }, &FirewallHost::default());
         let (program, table, chain) = (FirewallProgram::Ufw, "ip filter".into(), "FORWARD".into());
         let obstacle = Obstacle { program, table, chain, rule_in: None, names_port: false, is_certain: true };

@@ -4,10 +4,10 @@ use skep_types::entry::{HTTP, HTTPS};
 
 use crate::facts::{DeniedPort, Facts, proto_number};
 use crate::nft::rule::{
-    ESTABLISHED_RELATED, NEW, STATUS_DNAT, TCP, base, bits, dport, iif, in_set, join, l4proto, to_local, verdict,
+    ESTABLISHED_RELATED, NEW, STATUS_DNAT, TCP, base, bits, dport, iif, in_set, is, join, l4proto, to_local, verdict,
 };
 use crate::nft::{ChainKind, Datum, Field, HookPoint, LoadedProperty, Rule, Set, SetData, Table, Verdict, if_name};
-use crate::version::IpVersion;
+use crate::version::{IpVersion, octets};
 
 /// After connection tracking, and before the translation of published ports.
 const BEFORE_TRANSLATION: i32 = -110;
@@ -30,7 +30,8 @@ fn accept(condition: Rule) -> Rule {
 fn deny_ports(facts: &Facts, version: IpVersion, table: &mut Table) {
     let deny = |denied: &DeniedPort| {
         let port = join(vec![l4proto(proto_number(denied.protocol)), dport(denied.port)]);
-        join(vec![port, iif(&denied.link), to_local(), verdict(Verdict::Drop)])
+        let host = denied.address.map_or_else(to_local, |address| is(version.destination(), false, &octets(address)));
+        join(vec![port, iif(&denied.link), host, verdict(Verdict::Drop)])
     };
     let mut rules: Vec<Rule> = facts.denied.iter().filter(|denied| denied.version == version).map(deny).collect();
     if !rules.is_empty() {
