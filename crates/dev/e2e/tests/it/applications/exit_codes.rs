@@ -1,6 +1,7 @@
 //! Commands that have not done what was requested do not exit with 0.
 
 use std::io::{BufRead, BufReader};
+use std::os::unix::process::ExitStatusExt;
 use std::process::Stdio;
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -32,5 +33,7 @@ fn interrupted_wait_is_no_success() {
     let mut lines = BufReader::new(drain.stdout.take().expect("a pipe")).lines().map_while(Result::ok);
     assert!(lines.any(|line| line.starts_with("draining")));
     kill_process(Pid::from_child(&drain), Signal::INT).expect("a process");
-    assert_eq!(drain.wait().expect("an end").code(), Some(130));
+    // As a shell reports it: the signal may arrive before the command handles it.
+    let status = drain.wait().expect("an end");
+    assert_eq!(status.code().or(status.signal().map(|signal| 128 + signal)), Some(130));
 }

@@ -30,7 +30,7 @@ fn names_lead_to_the_own_task_and_the_own_stack() {
     let _ = shop.skep("network rm a-shared").ok();
     let _ = shop.skep("network create --driver overlay --attachable a-shared").ok();
     for stack in ["shop", "blog"] {
-        let _ = shop.up(NAMES, stack).ok();
+        let _ = shop.up(NAMES, &format!("-p {stack}")).ok();
     }
     for stack in ["shop", "blog"] {
         for name in ["db.main".to_owned(), format!("{stack}-db.main-1")] {
