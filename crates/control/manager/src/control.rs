@@ -13,6 +13,7 @@ mod hosts;
 pub(crate) mod lists;
 mod lookup;
 mod moving;
+mod named_target;
 mod network;
 mod node;
 mod options;

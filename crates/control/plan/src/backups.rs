@@ -11,6 +11,7 @@
 //! [`pending`] finds the services for which there is something to decide, [`advance`] decides, and [`finish`] records the result of an
 //! attempt. A service can have several backups: one for each volume. One attempt makes those of a group ([`sources`]).
 
+mod named;
 mod records;
 mod request;
 mod sources;
@@ -35,6 +36,7 @@ use skep_types::{MoveId, ServiceId, Time};
 use skep_units::text::brief;
 
 use crate::{moving, slot, volume};
+pub use named::{TargetContent, names_in};
 pub use records::{expected, note_in_records};
 pub use request::{Requested, request};
 pub use sources::{Source, held_with, sources};

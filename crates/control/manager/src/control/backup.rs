@@ -67,6 +67,14 @@ fn check_key(store: &Store, old: &Service, settings: &Backup, new: &BackupAccess
     ))
 }
 
+/// True if a bucket keeps its name, but is now that of another object store.
+fn is_on_other_server(store: &Store, before: &Backup, settings: &Backup) -> bool {
+    let endpoint = |settings| access(store, settings).ok().map(|access| access.endpoint);
+    before.to == settings.to
+        && settings.to.starts_with("s3://")
+        && endpoint(before).zip(endpoint(settings)).is_some_and(|(old, new)| old != new)
+}
+
 /// Rejects a retention with hours while a node has release 0.3.0, which would make no backups with it.
 fn check_hours(store: &Store, settings: &Backup) -> Result<(), String> {
     let has_hours =
@@ -107,6 +115,12 @@ pub(super) fn set(
         None => Vec::new(),
     };
     backups::revise(store, settings, old, service, zone, now);
+    let before = old.and_then(|old| store.options(old.id).backup());
+    if let Some(state) = &mut service.backup
+        && before.zip(settings).is_some_and(|(before, settings)| is_on_other_server(store, before, settings))
+    {
+        state.items.clear();
+    }
     Ok(())
 }
 
@@ -132,10 +146,7 @@ mod tests {
         spec
     }
 
-    #[test]
-    fn key_of_a_target_with_backups_cannot_change() {
-        let (first, second) = ("0123456789abcdef".repeat(4), "fedcba9876543210".repeat(4));
-        let texts = [("old", first.clone()), ("same", format!("SKEP_BACKUP_KEY={first}\n")), ("other", second)];
+    fn with_secrets(texts: [(&str, String); 3]) -> Store {
         let secrets = texts.into_iter().zip(1..).map(|((name, text), id)| {
             let (kind, name, data) = (FileKind::Secret, name.to_owned(), text.into_bytes().into());
             let spec = FileSpec { kind, name, labels: Labels::new(), data, template: false, driver: None };
@@ -143,6 +154,27 @@ mod tests {
         });
         let mut store = Store::default();
         store.apply(1, &Transaction::new(Time(1), vec![], secrets.collect())).expect("applied");
+        store
+    }
+
+    #[test]
+    fn bucket_with_the_same_name_on_another_server_is_another_target() {
+        let text = |id, server| {
+            let key = "0123456789abcdef".repeat(4);
+            format!(
+                "SKEP_BACKUP_KEY={key}\nAWS_ACCESS_KEY_ID={id}\nAWS_SECRET_ACCESS_KEY=s\nAWS_ENDPOINT_URL=https://{server}\n"
+            )
+        };
+        let store = with_secrets([("old", text(1, "a")), ("rotated", text(2, "a")), ("moved", text(1, "b"))]);
+        let settings = |secret| ServiceOptions::parse(&spec(secret, "s3://backups")).backup.expect("valid").expect("scheduled");
+        assert_eq!(["rotated", "moved"].map(|new| is_on_other_server(&store, &settings("old"), &settings(new))), [false, true]);
+    }
+
+    #[test]
+    fn key_of_a_target_with_backups_cannot_change() {
+        let (first, second) = ("0123456789abcdef".repeat(4), "fedcba9876543210".repeat(4));
+        let mut store =
+            with_secrets([("old", first.clone()), ("same", format!("SKEP_BACKUP_KEY={first}\n")), ("other", second)]);
         let mut old = Service::new(ServiceId(1), spec("old", "/nas"), Time(1));
         backups::revise(
             &Store::default(),

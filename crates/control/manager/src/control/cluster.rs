@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skep_options::encryption::Encryption;
+use skep_options::protect::SINCE;
 use skep_pki::{JoinToken, UnlockKey};
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
@@ -124,7 +125,7 @@ pub(crate) async fn update(
         // Otherwise each later deploy would fail.
         crate::zones::changes_of(&*shared.config.zones, zone, spec.labels.get(zone).map(String::as_str), shared.clock.now())?;
     }
-    shared
+    let is_target_named = shared
         .decide(|store| -> Result<_, DecisionError> {
             let old = store.cluster().ok_or_else(not_set_up)?;
             check_version(shared, ObjectKey::Cluster, old.meta.version, version)?;
@@ -132,8 +133,12 @@ pub(crate) async fn update(
             let now = shared.clock.now();
             let c = changed(old, spec, rotate, now, || shared.clock.random())?;
             let reads = vec![(ObjectKey::Cluster, old.meta.version)];
-            Ok((Transaction::new(now, reads, vec![Op::PutCluster(Box::new(c))]), ()))
+            let is_named = old.spec.labels.get(SINCE) != spec.labels.get(SINCE);
+            Ok((Transaction::new(now, reads, vec![Op::PutCluster(Box::new(c))]), is_named))
         })
         .await?;
+    if is_target_named {
+        super::named_target::compare(shared).await.map_err(DecisionError::from)?;
+    }
     get(&shared.store())
 }

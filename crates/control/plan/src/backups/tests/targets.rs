@@ -63,3 +63,36 @@ fn only_the_requested_backup_is_manual() {
     tables.decide(3 * HOUR);
     assert!(tables.item(1).attempt.is_some() && !tables.item(1).is_manual);
 }
+
+#[test]
+fn backups_that_a_named_target_lacks_are_forgotten_and_made_at_once() {
+    let has = |time| Some([("db-data".to_owned(), BackupInfo { time: at(time), ..BackupInfo::default() })].into());
+    for (to, newest, left, is_due) in [
+        ("/mnt/nas", Some(BTreeMap::new()), None, true),
+        ("/mnt/nas", has(HOUR), Some(HOUR), true),
+        ("/mnt/nas", None, Some(3 * HOUR), true),
+        ("/mnt/nas", has(3 * HOUR + 1), Some(3 * HOUR), false),
+        ("/mnt/other", Some(BTreeMap::new()), Some(3 * HOUR), false),
+    ] {
+        let mut tables = Tables::new();
+        let service = |tables: &Tables| Arc::clone(tables.store.service(ServiceId(1)).expect("exists"));
+        tables.service(1, spec("db", &[]), 0);
+        tables.record("db-data", 1);
+        tables.decide(3 * HOUR);
+        tables.complete(3 * HOUR);
+        let noted = note_in_records(&tables.store, &service(&tables)).into_writes();
+        tables.write(noted.into_iter().map(|(_, _, op)| op).collect());
+        assert_eq!(names_in(&tables.store, to).contains("db-data"), to == "/mnt/nas");
+
+        let content = TargetContent { to: to.to_owned(), newest };
+        let mut ops = content.correct_records(&tables.store, at(4 * HOUR)).ops;
+        ops.extend(
+            content.correct_service(&tables.store, &service(&tables), at(4 * HOUR)).map(|new| Op::PutService(new.into())),
+        );
+        tables.write(ops);
+        let known = [tables.item(1).last, tables.store.recorded_backup("db-data").map(|known| known.last)];
+        assert_eq!(known.map(|last| last.map(|last| last.at)), [left.map(at); 2], "{content:?}");
+        tables.decide(4 * HOUR);
+        assert_eq!(tables.item(1).attempt.is_some(), is_due, "{content:?}");
+    }
+}

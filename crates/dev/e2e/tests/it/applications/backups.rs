@@ -259,6 +259,7 @@ fn swarm_has_target_key_and_zone_for_all_services() {
     assert!(target.read_dir().expect("listed").next().is_none());
     let _ = shop.bed.sh("manager", "sleep 1").ok();
     let _ = shop.protect_with("--yes").ok();
+    shop.bed.await_text("manager", &format!("ls {}", target.display()), "shop_data");
     let _ = shop.skep("volume backup shop_data").ok();
 
     let _ = shop.skep("protect --off --yes").ok();
