@@ -106,9 +106,19 @@ pub struct Project {
     pub(crate) directory: PathBuf,
     inactive: BTreeMap<String, Vec<String>>,
     variable_files: Vec<VariableFile>,
+    /// The text of all Compose files.
+    text: String,
 }
 
 impl Project {
+    /// True if a Compose file contains this text as whole words: the name of a variable, or a value that comes from no variable.
+    #[must_use]
+    pub fn mentions(&self, words: &str) -> bool {
+        let is_inner = |c: char| c.is_alphanumeric() || c == '_';
+        let is_whole = |at: usize| !self.text[..at].ends_with(is_inner) && !self.text[at + words.len()..].starts_with(is_inner);
+        self.text.match_indices(words).any(|(at, _)| is_whole(at))
+    }
+
     /// Returns the files of variables that were read for services and included projects.
     #[must_use]
     pub fn variable_files(&self) -> &[VariableFile] {
@@ -210,12 +220,13 @@ fn read(options: &LoadOptions, files: &dyn FileReader, is_compose: bool) -> Resu
         known: BTreeMap::new(),
         included: BTreeMap::new(),
         variable_files: Vec::new(),
+        text: String::new(),
         home: options.environment.get("HOME").map(String::as_str),
     };
     let variables = loader.variables();
     let root = loader.all(&variables);
     let warnings = loader.report.finish()?;
-    let Loader { inactive, variable_files, .. } = loader;
+    let Loader { inactive, variable_files, text, .. } = loader;
     let directory = options.project_directory();
     Ok(Project {
         root,
@@ -226,6 +237,7 @@ fn read(options: &LoadOptions, files: &dyn FileReader, is_compose: bool) -> Resu
         directory,
         inactive,
         variable_files,
+        text,
     })
 }
 
@@ -243,6 +255,7 @@ struct Loader<'a> {
     /// The variables of included projects, by the keys of their services.
     included: BTreeMap<String, Arc<Variables>>,
     variable_files: Vec<VariableFile>,
+    text: String,
     home: Option<&'a str>,
 }
 
@@ -345,6 +358,7 @@ impl Loader<'_> {
         let start = SourcePosition { file: Arc::clone(shown), line: 1, column: 1 };
         let position = source.from.unwrap_or(&start);
         let bytes = self.bytes(source.path, position, shown)??;
+        self.text.extend([&*String::from_utf8_lossy(&bytes), "\n"]);
         let documents = match parse(shown, &bytes, &mut self.budget) {
             Ok(documents) => documents,
             Err(errors) => {

@@ -7,6 +7,7 @@ use serde_json::Value;
 use skep_archive::Choice;
 use skep_compose::{Object, PREVIEW_FILE, Project, ServiceBuild, Stack, version_name};
 use skep_own_api::volumes::SwarmVolume;
+use skep_types::mask::is_sensitive;
 use skep_types::stack::{DIGEST_LABEL, KEY_LABEL};
 
 use super::branch::repository;
@@ -19,7 +20,16 @@ use crate::client::query;
 use crate::commands::build::private::{self, is_private};
 use crate::commands::protect::key::is_key_file;
 use crate::commands::stack::plan::NAMESPACE;
+use crate::commands::stack::source;
 use crate::options::filter;
+
+/// Values of switches such as `AUTH_ENABLED`, which are no passwords.
+const SWITCHES: [&str; 9] = ["", "0", "1", "true", "false", "yes", "no", "on", "off"];
+/// Shorter values are a part of others by chance.
+const MIN_PART: usize = 4;
+
+/// The name and the value of a variable, a command or a label.
+type Setting = (String, String);
 
 /// The files of a manager that tasks may have written. The default has none.
 #[derive(Debug, Default)]
@@ -122,6 +132,9 @@ pub(super) async fn shared(
             shared.push((format!("the file {file} of {main} ({})", names.join(", ")), remedy.to_owned()));
         }
     }
+    for name in exported_secrets(project, &source::environment(), preview, &services) {
+        shared.push((format!("the variable {name} of {main}"), format!("export another value, {replace}")));
+    }
     for path in project.common_paths().iter().filter_map(|path| live.private_file(path)) {
         let file = path.strip_prefix(directory).unwrap_or(&path).display();
         let remedy = format!("add it to Git if it is not secret, name a file or directory for previews in {PREVIEW_FILE}");
@@ -139,14 +152,55 @@ pub(super) async fn shared(
     Ok(shared)
 }
 
+/// Returns the settings of the preview's services, and those of its stack.
+fn settings_of_both(preview: &Stack, services: &[Value]) -> [BTreeSet<Setting>; 2] {
+    let of = |spec: &Value| variables::settings(spec).into_iter().filter_map(|(name, value)| Some((name, value?)));
+    // Labels name the stack and its images, and do not reach the tasks.
+    let own =
+        preview.services.iter().flat_map(|service| of(&serde_json::json!({"TaskTemplate": service.body["TaskTemplate"]})));
+    [own.collect(), services.iter().flat_map(|service| of(&service["Spec"])).collect()]
+}
+
 /// Returns the values that a setting has in a service of the preview and in one of its stack.
 fn common_values(preview: &Stack, services: &[Value]) -> BTreeSet<String> {
-    let known: BTreeSet<_> = services.iter().flat_map(|service| variables::settings(&service["Spec"])).collect();
-    let own = preview.services.iter().flat_map(|service| {
-        // Labels name the stack and its images, and do not reach the tasks.
-        variables::settings(&serde_json::json!({"TaskTemplate": service.body["TaskTemplate"]}))
-    });
-    own.filter(|setting| known.contains(setting)).filter_map(|(_, value)| value).collect()
+    let [own, known] = settings_of_both(preview, services);
+    own.intersection(&known).map(|(_, value)| value.clone()).collect()
+}
+
+/// Returns the passwords of the URLs in a text.
+fn url_passwords(text: &str) -> impl Iterator<Item = &str> {
+    text.split("://").skip(1).filter_map(|rest| Some(rest.split_whitespace().next()?.rsplit_once('@')?.0.split_once(':')?.1))
+}
+
+/// Returns the values with sensitive names, and the passwords of URLs.
+fn passwords(settings: &BTreeSet<Setting>) -> BTreeSet<&str> {
+    settings.iter().flat_map(|(name, value)| url_passwords(value).chain(is_sensitive(name).then_some(value.as_str()))).collect()
+}
+
+/// Returns the names of the exported variables that give the preview a password of its stack. Unlike `.env`, the environment has many
+/// values that are not secret, and neither is one that the Compose files contain.
+fn exported_secrets(
+    project: &Project,
+    exported: &BTreeMap<String, String>,
+    preview: &Stack,
+    services: &[Value],
+) -> Vec<String> {
+    let [own, known] = settings_of_both(preview, services);
+    let common = &passwords(&own) & &passwords(&known);
+    let is_secret = |value: &str| !SWITCHES.iter().any(|switch| switch.eq_ignore_ascii_case(value)) && !project.mentions(value);
+    let is_shared = |name: &str, value: &str| {
+        // For example in a command.
+        let is_part = |(setting, whole): &Setting| {
+            (is_sensitive(name) || is_sensitive(setting)) && value.len() >= MIN_PART && whole.contains(value)
+        };
+        url_passwords(value).chain([value]).any(|password| common.contains(password) && is_secret(password))
+            || own.intersection(&known).any(is_part) && is_secret(value)
+    };
+    exported
+        .iter()
+        .filter(|(name, value)| project.mentions(name) && is_shared(name, value))
+        .map(|(name, _)| name.clone())
+        .collect()
 }
 
 /// Returns the names of the variables that are a part of these values.
@@ -227,6 +281,39 @@ mod tests {
         let values = common_values(&preview, &[json!({"Spec": main.services[0].body})]);
         let file = [("PASSWORD", "real"), ("MODE", "test"), ("EMPTY", ""), ("COMPOSE_PROJECT_NAME", "app")];
         assert_eq!(names_in(&file.map(|(name, value)| (name.to_owned(), value.to_owned())).into(), &values), ["PASSWORD"]);
+    }
+
+    #[test]
+    fn exported_variable_is_shared_if_it_gives_both_stacks_a_password() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let file = directory.path().join("compose.yaml");
+        let shared = |settings: &str, name: &str, values: [&str; 2]| {
+            std::fs::write(&file, format!("services: {{web: {{image: i, {settings}}}}}")).expect("written");
+            let [main, preview] = values.map(|value| {
+                let variables = BTreeMap::from([(name.to_owned(), value.to_owned())]);
+                let mut options =
+                    source::load_options(vec![file.display().to_string()], BTreeMap::new(), true).expect("options");
+                options.environment.clone_from(&variables);
+                let project = skep_compose::load_as_compose(&options, &source::Disk).expect("loaded");
+                (source::convert("skep", &project, "app", &source::Disk).expect("converted"), project, variables)
+            });
+            exported_secrets(&preview.1, &preview.2, &preview.0, &[json!({"Spec": main.0.services[0].body})]) == [name]
+        };
+        for (settings, name, values, expected) in [
+            ("environment: {DB_PASSWORD: '${V}'}", "V", ["real"; 2], true),
+            ("environment: [DB_PASSWORD]", "DB_PASSWORD", ["real"; 2], true),
+            ("environment: {URL: 'db://a:${V}@db'}", "V", ["real"; 2], true),
+            ("environment: [URL]", "URL", ["db://a:real@one", "db://a:real@two"], true),
+            ("command: 'db -a ${DB_PW}'", "DB_PW", ["real"; 2], true),
+            ("environment: [DB_PASSWORD]", "DB_PASSWORD", ["real", "test"], false),
+            ("environment: {DB_PASSWORD: real}", "DB_PASSWORD", ["real"; 2], false),
+            ("environment: {DB_PASSWORD: '${V:-test}'}", "V", ["test"; 2], false),
+            ("environment: {URL: 'db://${V}:written@${V}'}", "V", ["shop"; 2], false),
+            ("environment: [MODE]", "MODE", ["live"; 2], false),
+            ("environment: [AUTH_ENABLED]", "AUTH_ENABLED", ["true"; 2], false),
+        ] {
+            assert_eq!(shared(settings, name, values), expected, "{settings} with {values:?}");
+        }
     }
 
     #[test]

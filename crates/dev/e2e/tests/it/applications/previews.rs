@@ -74,6 +74,21 @@ fn branch_of_a_preview_gets_nothing_of_the_pipeline_or_of_production() {
 }
 
 #[test]
+fn preview_gets_no_exported_password_of_production() {
+    needs!();
+    let shop = Project::on(1);
+    let file = "services: {web: {<<: *idle, environment: [DB_PASSWORD], secrets: [api]}}\nsecrets: {api: {environment: API}}";
+    shop.write("compose.yaml", &format!("{IDLE}{file}"));
+    let up = |variables: &str, options: &str| {
+        shop.bed.sh("manager", &format!("cd {} && {variables} skep up {options}", shop.directory.display()))
+    };
+    let _ = up("DB_PASSWORD=real1 API=real2", "").ok();
+    up("DB_PASSWORD=real1 API=test2", "--preview p1").fails("a preview must not use the variable DB_PASSWORD of shop");
+    up("DB_PASSWORD=test1 API=real2", "--preview p1").fails("a preview must not use the secret api of shop");
+    assert_eq!(up("DB_PASSWORD=test1 API=test2", "--preview p1 --dry-run").code, 2);
+}
+
+#[test]
 fn preview_from_the_checkout_of_production_gets_none_of_its_data() {
     needs!();
     let shop = Project::on(1);
