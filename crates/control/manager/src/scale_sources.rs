@@ -117,6 +117,9 @@ fn until_next(until_evaluation: Duration) -> Duration {
 async fn read(shared: &Arc<Shared>, service: ServiceId, source: &Source, failures: u32) -> Result<f64, String> {
     let Some(sources) = &shared.config.scale_sources else { return Err("the leader cannot read it".to_owned()) };
     let response = match source {
+        Source::Url(_) if skep_plan::recovery::is_trial(&shared.store()) => {
+            return Err("this swarm is a rehearsal, which requests no URLs".to_owned());
+        }
         Source::Url(url) => sources.get(url, MAX_BYTES).await?,
         Source::Command(command) => {
             let store = shared.store();

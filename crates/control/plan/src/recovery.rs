@@ -7,6 +7,7 @@
 //!
 //! A new swarm is a rehearsal until its last step, so a recovery that is interrupted writes nothing to the target.
 
+mod confine;
 mod nodes;
 mod objects;
 mod restore;
@@ -24,6 +25,7 @@ use skep_types::recovery::RecoveryState;
 use skep_types::stored_backup::BackupInfo;
 use skep_types::{ClusterId, OriginId, Time};
 
+pub use self::confine::confined;
 pub use self::objects::write;
 pub use self::restore::plan;
 pub use self::save::{images, is_deploying, save};
@@ -38,6 +40,12 @@ pub fn state(store: &Store) -> RecoveryState {
 #[must_use]
 pub fn is_rehearsal(store: &Store) -> bool {
     store.cluster().and_then(|cluster| cluster.recovery.as_ref()).is_some_and(|state| state.rehearses.is_some())
+}
+
+/// True for a rehearsal that a user has requested. Nothing in it may connect to other systems.
+#[must_use]
+pub fn is_trial(store: &Store) -> bool {
+    store.cluster().and_then(|cluster| cluster.recovery.as_ref()).is_some_and(|state| state.is_trial)
 }
 
 /// Returns the target of a swarm's backups.

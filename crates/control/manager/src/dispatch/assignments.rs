@@ -127,7 +127,7 @@ fn assignment(store: &Store, t: &Task) -> Option<Assignment> {
     }
     Some(Assignment {
         task: t.clone(),
-        spec: spec.for_node(t.node.and_then(|node| store.node(node)).map(|node| &**node)),
+        spec: skep_plan::recovery::confined(store, spec.for_node(t.node.and_then(|node| store.node(node)).map(|node| &**node))),
         ports,
         networks,
         each_host: each_host.collect(),

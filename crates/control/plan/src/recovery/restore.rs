@@ -17,6 +17,7 @@ use skep_types::stamp::VolumeFiles;
 use skep_types::stored_backup::StoredBackup;
 use skep_types::{NetworkId, NodeId, OriginId};
 
+use super::confine::is_elsewhere;
 use super::nodes::{Successors, node_with};
 use crate::{stack, volume};
 
@@ -213,6 +214,13 @@ impl Planner<'_> {
             if is_trial && let Some(network) = self.unconfined_network(&service.spec) {
                 left_out.insert(service.spec.name.as_str());
                 self.plan.differences.push((service.spec.name.clone(), Difference::Unconfined(network)));
+            } else if is_trial {
+                for mount in service.spec.task.container.mounts.iter().filter(|mount| is_elsewhere(mount)) {
+                    let empty = (mount.source.clone(), Difference::Empty);
+                    if !mount.source.is_empty() && !self.plan.differences.contains(&empty) {
+                        self.plan.differences.push(empty);
+                    }
+                }
             }
         }
         let is_missing = |name: &str| store.service_by_name(name).is_none() && !left_out.contains(name);

@@ -283,3 +283,41 @@ fn rehearsal_leaves_out_a_service_on_the_network_of_the_host() {
     assert_eq!(plan.differences, [("mail".to_owned(), Difference::Unconfined("host".into()))]);
     assert_eq!(planned(&swarm(20, 1), &saved, true).unwrap().stacks["shop"].len(), 2);
 }
+
+#[test]
+fn nodes_of_a_rehearsal_neither_send_logs_nor_write_to_file_servers() {
+    use skep_types::spec::MountKind;
+
+    let mut old = swarm(7, 1);
+    add(&mut old, "web", None, Vec::new());
+    let mut saved = save(&old);
+    let task = &mut saved.stacks.get_mut("shop").unwrap().services[0].spec.task;
+    task.log_driver = Some("syslog".into());
+    task.log_options.insert("syslog-address".into(), "udp://logs".into());
+    let mount = |kind, source: &str| Mount { kind, source: source.into(), ..Mount::default() };
+    task.container.mounts = vec![
+        Mount { volume_options: [("type".into(), "nfs".into())].into(), ..mount(MountKind::Volume, "nfs") },
+        Mount { volume_driver: Some("plugin".into()), ..mount(MountKind::Volume, "driven") },
+        mount(MountKind::Volume, "plain"),
+        mount(MountKind::Bind, "/mnt/nas/uploads"),
+        mount(MountKind::Bind, "/var/run/docker.sock"),
+    ];
+    let task = task.clone();
+    let recovered = |replaces| {
+        let mut new = swarm(20, 1);
+        let plan = planned(&new, &saved, replaces).unwrap();
+        plan.objects.iter().for_each(|object| store_object(&mut new, object));
+        (new, plan.differences.iter().filter(|(_, difference)| *difference == Difference::Empty).count())
+    };
+    let (successor, empty) = recovered(true);
+    assert_eq!((confined(&successor, task.clone()), empty), (task.clone(), 0));
+
+    let (rehearsal, empty) = recovered(false);
+    let local = confined(&rehearsal, task);
+    assert_eq!((local.log_driver.as_deref(), local.log_options.len(), empty), (Some("json-file"), 0, 2));
+    let mut expected = ["nfs-rehearsal", "driven-rehearsal", "plain"].map(|name| mount(MountKind::Volume, name)).to_vec();
+    expected.push(Mount { read_only: true, ..mount(MountKind::Bind, "/mnt/nas/uploads") });
+    expected.push(mount(MountKind::Bind, "/var/run/docker.sock"));
+    assert_eq!(local.container.mounts, expected);
+    assert_eq!(confined(&rehearsal, Default::default()).log_driver.as_deref(), Some("json-file"));
+}

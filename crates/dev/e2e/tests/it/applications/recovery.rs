@@ -19,6 +19,7 @@ const SHOP: &str = "services:
     build: .
     command: httpd -f -h /www
     stop_signal: KILL
+    logging: {driver: syslog, options: {syslog-address: 'udp://127.0.0.1:5514'}}
     volumes: ['uploads:/u', './web.conf:/web.conf:ro']
     depends_on: {migrate: {condition: service_completed_successfully}}
     deploy: {labels: {skep.host: app.test, skep.host.port: '80'}, update_config: {monitor: 1s}}
@@ -95,6 +96,7 @@ fn target_and_key_file_bring_everything_back_and_a_rehearsal_writes_nothing() {
     assert_eq!(new("skep service exec shop_db cat /d/rows /run/secrets/password").ok(), "ordershidden");
     assert_eq!(new("skep service exec shop_web cat /web.conf /u/file").ok(), "settingspicture");
     assert!(!shop.directory.exists());
+    assert_eq!(new("skep inspect -f {{.HostConfig.LogConfig.Type}} $(skep ps -qf name=shop_web)").ok(), "json-file");
     let outside = std::net::TcpListener::bind((shop.bed.playground.place.machine(), 0)).expect("a port");
     outside.set_nonblocking(true).expect("set");
     let is_reached_by = |service: &str| {
