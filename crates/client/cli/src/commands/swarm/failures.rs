@@ -24,7 +24,8 @@ pub(super) fn table(failures: &Failures) -> String {
     if critical.len() > MAX_HOSTS {
         lines.push((format!("{} more", critical.len() - MAX_HOSTS), "also cause losses: the web page lists them".to_owned()));
     }
-    let nothing = "nothing is lost".to_owned();
+    // Files outside of volumes stay on the lost host.
+    let nothing = "no volume is lost".to_owned();
     match harmless.as_slice() {
         [] => {}
         [node] => lines.push((node.hostname.to_owned(), nothing)),
@@ -57,13 +58,13 @@ mod tests {
             node("node2", json!([])),
             node("node1", json!([{"Text": "it is the only manager", "Advice": "skep node promote node2"}, {"Text": "db waits", "Advice": ""}])),
         ]}));
-        let expected = "\nIf one host fails:\n  node1   it is the only manager\n            → skep node promote node2\n          db waits\n  node2   nothing is lost\n";
+        let expected = "\nIf one host fails:\n  node1   it is the only manager\n            → skep node promote node2\n          db waits\n  node2   no volume is lost\n";
         assert_eq!(shown, expected);
         assert_eq!(table(&json!({})), "");
         let safe = json!({"Nodes": [node("a", json!([])), node("b", json!([]))], "Unchecked": 3});
         assert_eq!(
             table(&safe),
-            "\nIf one host fails:\n  any of 2 hosts   nothing is lost\n  3 more           not checked: only 100 hosts are, managers first\n"
+            "\nIf one host fails:\n  any of 2 hosts   no volume is lost\n  3 more           not checked: only 100 hosts are, managers first\n"
         );
     }
 }

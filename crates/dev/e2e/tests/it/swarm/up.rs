@@ -119,7 +119,7 @@ fn up_builds_and_deploys_and_status_names_the_host_that_must_not_fail() {
         "manager   the swarm can no longer be changed: it is the only manager",
         "→ skep swarm join-token manager",
         "shop_db waits: ",
-        "nothing is lost",
+        "no volume is lost",
     ] {
         assert!(status.contains(expected), "{expected}: {status}");
     }
