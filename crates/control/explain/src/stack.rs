@@ -27,7 +27,10 @@ pub fn questions(plan: &StackPlan) -> Vec<String> {
              skep stack restore returns to a version together with its files"
         )
     });
-    plan.questions.iter().map(|(name, one)| question(name, one)).chain(returns).collect()
+    let read_only = skep_plan::stack::read_only_volumes(plan).map(|(name, mount)| {
+        format!("{name}: {} becomes read-only, so it can no longer write to {}", mount.target, mount.source)
+    });
+    plan.questions.iter().map(|(name, one)| question(name, one)).chain(returns).chain(read_only).collect()
 }
 
 /// Describes a loss of the service with this name.
@@ -50,7 +53,9 @@ pub fn question(name: &str, question: &Question) -> String {
         Question::NamedVolume(target) => format!("{name}: {target} starts empty, because its volume has no name yet"),
         Question::NamedImageVolume(path) => format!("{name}: {path} starts empty, because the image's volume has no name yet"),
         Question::OtherFiles { target, old, new } if new.is_empty() => {
-            format!("{name}: {target} starts empty in a volume without a name, and no longer has the files of {old}")
+            format!(
+                "{name}: {target} starts empty after each update, and no longer has the files of {old}. To keep them, mount that there"
+            )
         }
         Question::OtherFiles { target, old, new } => {
             format!("{name}: {target} will have the files of {new}, and no longer those of {old}")

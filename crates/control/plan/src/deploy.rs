@@ -30,6 +30,7 @@ use skep_units::text::brief;
 
 pub(crate) use self::order::runs_at_each_update;
 pub use self::order::{is_obsolete, steps};
+pub(crate) use self::readiness::is_between_attempts;
 use self::readiness::{Outlook, Readiness, Trouble};
 pub use self::revert::rolls_back;
 pub(crate) use self::trial::probe_of;

@@ -37,9 +37,9 @@ pub use self::effects::add_effects;
 pub use self::files::named_by;
 pub(crate) use self::protection::completed;
 pub use self::protection::only_protects;
-pub use self::questions::{label_of, risky_returns};
+pub use self::questions::{label_of, read_only_volumes, risky_returns};
 pub use self::ties::simulate_adoption;
-use crate::deploy::runs_at_each_update;
+use crate::deploy::{is_between_attempts, runs_at_each_update};
 
 /// Returns the changes that bring a stack to its goal. `history` reads the versions that must stay usable, which few plans need.
 ///
@@ -181,14 +181,14 @@ fn plan_services(store: &Store, services: &[StackService], plan: &mut StackPlan)
     }
 }
 
-/// Gives new tasks to unchanged services that have failed for good, or that follow a changed one.
+/// Gives new tasks to unchanged services that have failed for good, to failed jobs, and to services that follow a changed one.
 fn add_restarts(store: &Store, services: &[StackService], plan: &mut StackPlan) {
     let is_reordered =
         |service: &ServicePlan| service.old.as_ref().is_some_and(|old| compare::only_reorders(&old.spec, &service.spec));
     let changed = plan.services.iter().filter(|service| service.action != ServiceAction::Keep && !is_reordered(service));
     let changed: BTreeSet<String> = changed.map(|service| service.spec.name.clone()).collect();
     for (planned, service) in plan.services.iter_mut().zip(services).filter(|(one, _)| one.action == ServiceAction::Keep) {
-        if planned.old.as_ref().is_some_and(|old| has_given_up(store, old)) {
+        if planned.old.as_ref().is_some_and(|old| has_given_up(store, old) || is_between_attempts(store, old)) {
             planned.action = ServiceAction::Retry;
         } else if let Some(cause) = service.restarts_with.iter().find(|name| changed.contains(*name)) {
             planned.action = ServiceAction::RestartWith(cause.clone());

@@ -12,7 +12,7 @@ use super::protect::key::RecoveryKey;
 use super::protect::{apply_all, await_backup, use_key};
 use super::stack::managed::ManagedDeploy;
 use super::swarm::status::columns;
-use super::up::{check_manager, run, show_stack_addresses};
+use super::up::{check_manager, failed_jobs, run, show_stack_addresses};
 use super::volume::backup::local_time;
 use super::volume::restore::until;
 use crate::app::{App, Failure};
@@ -272,6 +272,10 @@ async fn recover(app: &App, matches: &Matches) -> Result<u8, Failure> {
     }
     failures.extend(super::stack::restore::not_running(app, view.stacks.keys()).await?);
     Failure::all(failures)?;
+    // An earlier command may have created a job, which no deploy awaits again.
+    for stack in view.stacks.keys() {
+        Failure::all(failed_jobs(app, stack).await?)?;
+    }
     print(&if replace {
         "The stacks are recovered. Point their host names to the new servers.\n".to_owned()
     } else if view.stacks.values().all(Vec::is_empty) {

@@ -9,6 +9,7 @@ mod checks;
 mod commit;
 pub(super) mod down;
 mod files;
+mod hidden;
 mod image_volumes;
 mod losses;
 mod mounts;
@@ -88,7 +89,7 @@ pub(super) const UP: Command = Command::new(
     "up --down",
 ]);
 
-/// Exit code of `--dry-run` if there is something to change.
+/// Exit code of `--dry-run` if there is something to change, or a question.
 const HAS_CHANGES: u8 = 2;
 
 async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
@@ -140,7 +141,10 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
     }
     let manager = text(&info["Swarm"]["NodeID"]);
     let mut before = DeployedServices::read(app.client().await?, &name).await?;
+    // The advice names the paths of the file, which the next step replaces.
+    let hidden = hidden::questions(app, &stack, &selected, &before).await?;
     let (mut uploads, mut notes, mut context) = provide_files(app, &mut stack, &before, directory, manager, live).await?;
+    context.questions.extend(hidden);
     // The mounts and nodes of a service also depend on the others.
     context.unselected = stack.services.extract_if(.., |service| !selected.contains(&service.name)).collect();
     uploads.keep_for(&stack);
@@ -318,18 +322,20 @@ async fn deploy(app: &App, matches: &Matches, directory: &Path, prepared: Prepar
     questions.extend(stack.services.iter().filter_map(|one| variables::question(&stack, one, before.spec(&one.name)?)));
     let PlannedStack { mut request, plan, is_exact, unpinned } =
         checks::plan(app, matches, &stack, &before, &lookups, context).await?;
-    let change = StackChange { stack: &stack, plan: &plan, is_exact: is_exact && is_built, outdated: &outdated, notes: &notes };
+    let is_exact = is_exact && is_built;
+    let change =
+        StackChange { stack: &stack, plan: &plan, is_exact, outdated: &outdated, notes: &notes, questions: &questions };
     print(&(change.text() + &pulls::newer(app, &stack, &lookups)))?;
     plan.warnings.iter().for_each(|warning| warn(warning));
     if !is_built && change.is_empty() {
         warn("Nothing was built: other base images only show without --dry-run");
     }
-    let risks: Vec<String> = change.risks().into_iter().chain(questions).collect();
+    let risks = change.risks();
     if matches.on("dry-run") || matches.on("yes") {
         risks.iter().for_each(|risk| warn(risk));
     }
     if matches.on("dry-run") {
-        return Ok(Some(if change.is_empty() { 0 } else { HAS_CHANGES }));
+        return Ok(Some(if change.is_empty() && risks.is_empty() { 0 } else { HAS_CHANGES }));
     }
     ask(matches, &risks)?;
     let known_losses = if change.is_empty() { None } else { losses::read(app).await };
@@ -348,6 +354,15 @@ async fn deploy(app: &App, matches: &Matches, directory: &Path, prepared: Prepar
         losses::warn_about_plain_traffic(app).await;
     }
     Ok(None)
+}
+
+/// Returns a failure for each job of a stack that has failed, and has not succeeded since.
+pub(super) async fn failed_jobs(app: &App, stack: &str) -> Result<Vec<Failure>, Failure> {
+    let deployed = DeployedServices::read(app.client().await?, stack).await?;
+    Ok(deployed
+        .failed_jobs()
+        .map(|name| Failure::new(format!("job {name} has failed: see {} why {name}", program(app))))
+        .collect())
 }
 
 /// Runs another command.

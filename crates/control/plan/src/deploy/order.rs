@@ -10,6 +10,7 @@ use skep_types::deploy::{Deploy, DeployOrder, DeployStep, OrderedService, StepCh
 use skep_types::history::STACK_LABEL;
 use skep_types::spec::ServiceSpec;
 
+use super::readiness;
 use crate::stack::compare::{PROTECTION, differs_only_in};
 
 /// Time for which the result of a deploy outlasts its services, so that its client can read it.
@@ -66,7 +67,7 @@ pub fn steps(store: &Store, stack: &str, order: &DeployOrder) -> Result<Vec<Depl
         let spec = (change != StepChange::Keep).then(|| Arc::new(new.clone()));
         steps.push(DeployStep { spec, after: after.clone(), ..step(new, change) });
     }
-    drop_needless_waits(&mut steps);
+    drop_needless_waits(store, &mut steps);
     if removals.is_empty() {
         skip_waits_for_protection(store, &mut steps);
     }
@@ -89,11 +90,15 @@ fn skip_waits_for_protection(store: &Store, steps: &mut Vec<DeployStep>) {
     }
 }
 
-/// An unchanged service only passes on the order to changed ones. An unchanged job that none of the others awaits may run for hours.
-fn drop_needless_waits(steps: &mut Vec<DeployStep>) {
+/// An unchanged service only passes on the order to changed ones. An unchanged job that none of the others awaits may run for hours,
+/// so it only counts after a failure.
+fn drop_needless_waits(store: &Store, steps: &mut Vec<DeployStep>) {
     let names = |step: &DeployStep| step.after.iter().map(|other| other.service.clone()).collect::<Vec<_>>();
     let awaited: BTreeSet<String> = steps.iter().flat_map(names).collect();
-    steps.retain(|step| step.change != StepChange::Keep || !step.is_job || awaited.contains(&step.service));
+    let has_failed = |name: &str| store.service_by_name(name).is_some_and(|job| readiness::of_failed_job(store, job).is_some());
+    steps.retain(|step| {
+        step.change != StepChange::Keep || !step.is_job || awaited.contains(&step.service) || has_failed(&step.service)
+    });
     let mut needed = BTreeSet::new();
     for step in steps.iter_mut().rev() {
         if step.change == StepChange::Keep && !needed.contains(&step.service) {

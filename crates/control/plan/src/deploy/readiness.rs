@@ -8,6 +8,7 @@ use skep_types::object::{Service, SlotKey, Task, TaskState};
 use skep_types::spec::ServiceMode;
 use skep_types::{TaskId, Time};
 
+use super::runs_at_each_update;
 use crate::constraint::{admits, preselect};
 use crate::slot::{Slot, ended_on_its_own, read_slots};
 use crate::{needs_no_update, restart};
@@ -89,6 +90,21 @@ pub(super) fn of_service(store: &Store, service: &Service, now: Time) -> Readine
     };
     let is_updating = service.update_status.as_ref().is_some_and(|update| update.state.is_under_way());
     if is_updating { worst.max(Readiness::Up) } else { worst }
+}
+
+/// Returns the reason why a job without a schedule has not succeeded, if one of its tasks has failed or cannot start.
+pub(super) fn of_failed_job(store: &Store, service: &Service) -> Option<Trouble> {
+    // Jobs have no monitor period, so the time has no effect.
+    match runs_at_each_update(&service.spec).then(|| of_service(store, service, Time::default()))? {
+        Readiness::Troubled(trouble) => Some(trouble),
+        _ => None,
+    }
+}
+
+/// True if a task of a job without a schedule has failed, and a new run would interrupt no other one.
+pub(crate) fn is_between_attempts(store: &Store, service: &Service) -> bool {
+    let runs = |task: &Arc<Task>| matches!(task.status.state, TaskState::Starting | TaskState::Running);
+    of_failed_job(store, service).is_some_and(|trouble| trouble.task.is_some()) && !store.tasks_of_service(service.id).any(runs)
 }
 
 fn of_slot(store: &Store, service: &Service, slot: &Slot, now: Time) -> Readiness {

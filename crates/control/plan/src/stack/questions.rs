@@ -1,10 +1,11 @@
 //! The protections and files that a service loses with another spec.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use skep_options::{backup, hosts, protect, standby};
 use skep_state::Store;
 use skep_types::history::COMPOSE_LABEL;
+use skep_types::path::is_system;
 use skep_types::spec::{Mount, MountKind, PortConfig, Protocol, ServiceSpec};
 use skep_types::stack::IMAGE_VOLUME_LABEL;
 use skep_types::stack_plan::{PlannedDirectory, Protection, Question, StackPlan};
@@ -34,10 +35,17 @@ pub(super) fn of(old: &ServiceSpec, new: &ServiceSpec) -> Vec<Question> {
     let is_lost = |one: &Protection| is_own(label_of(*one)) && !new.labels.contains_key(label_of(*one));
     let mut all: Vec<Question> = protections.into_iter().filter(is_lost).map(Question::Unprotected).collect();
     for mount in &new.task.container.mounts {
-        match old.task.container.mounts.iter().find(|other| Path::new(&other.target) == Path::new(&mount.target)) {
-            Some(old) => all.extend(of_mount(old, mount)),
-            None => all.extend(mount.volume_labels.get(IMAGE_VOLUME_LABEL).cloned().map(Question::NamedImageVolume)),
+        if let Some(old) = mount_at(old, &mount.target) {
+            all.extend(of_mount(old, mount));
+        } else if let Some(path) = mount.volume_labels.get(IMAGE_VOLUME_LABEL) {
+            all.push(Question::NamedImageVolume(path.clone()));
+        } else if has_data(mount) {
+            // It hides a part of an outer mount.
+            all.extend(mount_around(old, &mount.target).and_then(|outer| lost_files(&mount.target, outer, Some(mount))));
         }
+    }
+    for dropped in old.task.container.mounts.iter().filter(|mount| mount_at(new, &mount.target).is_none()) {
+        all.extend(lost_files(&dropped.target, dropped, mount_around(new, &dropped.target)));
     }
     if old.mode.as_str() != new.mode.as_str() && !old.mode.is_job() && !new.mode.is_job() {
         all.push(Question::OtherMode);
@@ -52,6 +60,17 @@ pub fn risky_returns(plan: &StackPlan) -> impl Iterator<Item = &ServiceSpec> {
         let present = &service.old.as_ref()?.spec;
         let is_asked = plan.version.is_some() && present.task.container.labels.contains_key(COMPOSE_LABEL);
         (is_asked && is_risky_return(&service.spec, present)).then_some(&service.spec)
+    })
+}
+
+/// Returns the mounts of volumes to which a service of `skep up` can no longer write, each with the name of that service.
+pub fn read_only_volumes(plan: &StackPlan) -> impl Iterator<Item = (&str, &Mount)> {
+    let changes = plan.services.iter().filter_map(|service| Some((&service.old.as_ref()?.spec, &service.spec)));
+    changes.filter(|(old, _)| old.task.container.labels.contains_key(COMPOSE_LABEL)).flat_map(|(old, new)| {
+        let becomes_read_only =
+            |mount: &&Mount| mount_at(new, &mount.target).is_some_and(|next| next.read_only && next.source == mount.source);
+        let volumes = old.task.container.mounts.iter().filter(|mount| mount.kind == MountKind::Volume && has_data(mount));
+        volumes.filter(becomes_read_only).map(|mount| (new.name.as_str(), mount))
     })
 }
 
@@ -96,6 +115,44 @@ fn of_mount(old: &Mount, new: &Mount) -> Option<Question> {
         (MountKind::Volume, MountKind::Volume) if old.volume_options != new.volume_options => {
             Some(Question::VolumeOptions(old.source.clone()))
         }
-        _ => None,
+        _ => lost_files(&old.target, old, Some(new)),
     }
+}
+
+fn mount_at<'a>(spec: &'a ServiceSpec, path: &str) -> Option<&'a Mount> {
+    spec.task.container.mounts.iter().find(|mount| Path::new(&mount.target) == Path::new(path))
+}
+
+/// Returns the innermost mount that contains a path.
+fn mount_around<'a>(spec: &'a ServiceSpec, path: &str) -> Option<&'a Mount> {
+    let around = spec.task.container.mounts.iter().filter(|mount| Path::new(path).starts_with(&mount.target));
+    around.max_by_key(|mount| Path::new(&mount.target).components().count())
+}
+
+/// True if tasks write files to a mount that the next task finds again.
+fn has_data(mount: &Mount) -> bool {
+    match mount.kind {
+        MountKind::Volume => !mount.read_only && !mount.source.is_empty(),
+        MountKind::Bind => !mount.read_only && !is_system(Path::new(&mount.source)),
+        MountKind::Image | MountKind::Tmpfs => false,
+    }
+}
+
+/// Returns the place in which a mount stores a path of the container, beginning with its source. Empty if it has no source.
+fn place_of(path: &str, mount: &Mount) -> PathBuf {
+    if mount.source.is_empty() {
+        return PathBuf::new();
+    }
+    let inner = Path::new(path).strip_prefix(&mount.target).unwrap_or(Path::new(""));
+    Path::new(&mount.source).join(&mount.subpath).join(inner).components().collect()
+}
+
+/// Returns a question if a path of the container no longer leads to the data in `old`. Both mounts are at or above the path.
+fn lost_files(path: &str, old: &Mount, new: Option<&Mount>) -> Option<Question> {
+    let (before, after) = (place_of(path, old), new.map(|new| place_of(path, new)).unwrap_or_default());
+    (has_data(old) && before != after).then(|| Question::OtherFiles {
+        target: path.to_owned(),
+        old: before.display().to_string(),
+        new: after.display().to_string(),
+    })
 }

@@ -5,6 +5,7 @@
 mod compose;
 mod data;
 mod heirs;
+mod mounts;
 mod removal;
 mod versions;
 
@@ -157,6 +158,27 @@ fn running_migration_is_a_question_unless_it_keeps_failing() {
     };
     assert_eq!(questions_with(1, TaskState::Running), [0, 1]);
     assert_eq!(questions_with(2, TaskState::Failed), [0, 0]);
+}
+
+#[test]
+fn failed_job_runs_again_or_the_deploy_awaits_its_attempt() {
+    // Returns the action, and whether the result of the deploy depends on the job.
+    let planned = |states: &[TaskState]| {
+        let mut store = store_with(&[spec("job", "1")]);
+        let revision = store.service_by_name("job").unwrap().revision;
+        for (id, state) in (1..).zip(states) {
+            let mut task = Task { iteration: Some(0), revision, ..Task::new(TaskId(id), ServiceId(1), "job") };
+            task.status.state = *state;
+            task.desired = if *state == TaskState::Failed { TaskState::Shutdown } else { TaskState::Complete };
+            write(&mut store, Op::PutTask(Box::new(task)));
+        }
+        let plan = deploy(&store, files(&[spec("job", "1")]));
+        (actions(&plan).remove(0), !crate::deploy::steps(&store, "shop", &plan.order()).unwrap().is_empty())
+    };
+    assert_eq!(planned(&[TaskState::Failed, TaskState::Ready]), (ServiceAction::Retry, true));
+    assert_eq!(planned(&[TaskState::Failed, TaskState::Running]), (ServiceAction::Keep, true));
+    assert_eq!(planned(&[TaskState::Failed, TaskState::Complete]), (ServiceAction::Keep, false));
+    assert_eq!(planned(&[TaskState::Running]), (ServiceAction::Keep, false));
 }
 
 fn secret(content: &str) -> StackFile {

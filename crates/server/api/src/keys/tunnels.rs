@@ -24,7 +24,8 @@ use crate::version::ApiVersion;
 use crate::{ApiState, SwarmBackend};
 
 /// Calls on the container of a task, and on its execs. `top` is missing, because its options can show the processes of the host.
-const CALLS: [&str; 11] = ["json", "logs", "stats", "archive", "exec", "attach", "resize", "wait", "kill", "probe", "start"];
+const CALLS: [&str; 12] =
+    ["json", "logs", "stats", "changes", "archive", "exec", "attach", "resize", "wait", "kill", "probe", "start"];
 /// Max size of the settings of an exec. The kernel accepts 2 MiB of arguments and variables.
 const MAX_EXEC: usize = 4 << 20;
 

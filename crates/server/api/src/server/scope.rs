@@ -18,11 +18,12 @@ use crate::ApiState;
 use crate::error::ApiError;
 
 /// Allowed calls on the container.
-const CONTAINER_CALLS: [(Method, &str); 12] = [
+const CONTAINER_CALLS: [(Method, &str); 13] = [
     (Method::GET, "json"),
     (Method::GET, "logs"),
     (Method::GET, "top"),
     (Method::GET, "stats"),
+    (Method::GET, "changes"),
     (Method::GET, "archive"),
     (Method::HEAD, "archive"),
     (Method::PUT, "archive"),
@@ -148,6 +149,7 @@ mod tests {
         assert_eq!(to(Method::POST, "/containers/other/exec").as_deref(), Some("/containers/abc/exec"));
         assert_eq!(to(Method::POST, "/containers/other/wait").as_deref(), Some("/containers/abc/wait"));
         assert_eq!(to(Method::PUT, "/containers/web.1/archive").as_deref(), Some("/containers/abc/archive"));
+        assert_eq!(to(Method::GET, "/containers/other/changes").as_deref(), Some("/containers/abc/changes"));
         assert_eq!(to(Method::POST, "/exec/own/start").as_deref(), Some("/exec/own/start"));
         for (method, path) in [
             (Method::POST, "/exec/other/start"),

@@ -113,6 +113,12 @@ fn is(stat: &Value, bit: u64) -> bool {
     stat["mode"].as_u64().is_some_and(|mode| mode & bit != 0)
 }
 
+/// True if a path in a container is a directory.
+pub(crate) async fn is_directory(client: &Client, container: &str, path: &str) -> Result<bool, Failure> {
+    let header = client.header("HEAD", &archive_path(container, &[("path", path)]), PATH_STAT).await?;
+    Ok(is(&read_stat(header.as_deref())?, DIRECTORY))
+}
+
 /// Prints the amount of copied data, as Docker's client does.
 fn report_size(matches: &Matches, bytes: u64, to: &str) {
     if !matches.on("quiet") {

@@ -26,7 +26,7 @@ fn declared_paths(spec: &Value) -> impl Iterator<Item = &str> {
     mounts(spec).filter_map(|mount| mount["VolumeOptions"]["Labels"][DECLARED].as_str())
 }
 
-fn is_mounted(spec: &Value, path: &str) -> bool {
+pub(super) fn is_mounted(spec: &Value, path: &str) -> bool {
     mounts(spec).any(|mount| Path::new(text(&mount["Target"])) == Path::new(path))
 }
 

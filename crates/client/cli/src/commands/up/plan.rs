@@ -27,6 +27,8 @@ pub(super) struct StackChange<'a> {
     pub(super) outdated: &'a [String],
     /// Decisions about files, by service.
     pub(super) notes: &'a BTreeMap<String, Vec<String>>,
+    /// Questions that only the client can find.
+    pub(super) questions: &'a BTreeSet<String>,
 }
 
 impl StackChange<'_> {
@@ -41,14 +43,17 @@ impl StackChange<'_> {
             let reason = ellipsis(&service.reason, MAX_REASON);
             format!("{}: {} of its tasks will wait for a node: {reason}", service.name, service.waits)
         });
-        self.plan.questions.iter().cloned().chain(waiting).collect()
+        self.plan.questions.iter().cloned().chain(waiting).chain(self.questions.iter().cloned()).collect()
     }
 
     /// Describes the changes, a line for each object.
     pub(super) fn text(&self) -> String {
         let stack = &self.stack.name;
         if self.is_empty() {
-            return format!("Stack {stack} is {}\n", if self.is_exact { "up to date" } else { "unchanged" });
+            return format!(
+                "Stack {stack} is {}\n",
+                if self.is_exact && self.risks().is_empty() { "up to date" } else { "unchanged" }
+            );
         }
         let planned: BTreeMap<&str, &PlannedService> = self.plan.services.iter().map(|one| (one.name.as_str(), one)).collect();
         let replaced = planned.values().filter(|one| one.change == PlannedChange::Replace).map(|one| &one.name);
@@ -192,6 +197,7 @@ mod tests {
             is_exact: true,
             outdated: &[],
             notes: &BTreeMap::new(),
+            questions: &BTreeSet::new(),
         };
         let expected = "Stack app:\n  - service app_old\n  + network app_default\n    service app_db       unchanged\n  \
                         + service app_web      on node1, node2, 1 must wait for a node\n  \
@@ -204,6 +210,23 @@ mod tests {
                 "app_web: 1 of its tasks will wait for a node: node1: full"
             ]
         );
+    }
+
+    #[test]
+    fn stack_with_a_question_is_not_up_to_date() {
+        let text = |of_managers: &[&str], own: &[&str]| {
+            let change = StackChange {
+                stack: &crate::commands::up::tests::stack("services: {db: {image: i}}"),
+                plan: &crate::commands::tests::sample(&json!({"Questions": of_managers})),
+                is_exact: true,
+                outdated: &[],
+                notes: &BTreeMap::new(),
+                questions: &own.iter().map(|text| (*text).to_owned()).collect(),
+            };
+            change.text()
+        };
+        assert_eq!(text(&[], &[]), "Stack app is up to date\n");
+        assert_eq!([text(&["a"], &[]), text(&[], &["a"])], ["Stack app is unchanged\n"; 2]);
     }
 
     #[test]

@@ -102,6 +102,14 @@ impl DeployedServices {
         self.spec(name).filter(|_| self.is_settled(name))
     }
 
+    /// Returns the jobs without a schedule that have a failed task, and have not done their work.
+    pub(super) fn failed_jobs(&self) -> impl Iterator<Item = &str> {
+        let unfinished = self.0.iter().filter(|one| skep_explain::is_job(&one.service["Spec"]) && !one.is_settled());
+        unfinished
+            .filter(|one| one.tasks.iter().any(|task| matches!(state_of(task), "failed" | "rejected")))
+            .map(ServiceTasks::name)
+    }
+
     /// Returns the ID of a running task of a service.
     pub(super) fn running_task(&self, name: &str) -> Option<String> {
         self.find(name)?.tasks.iter().find(|task| state_of(task) == "running").map(|task| text(&task["ID"]).to_owned())
@@ -128,5 +136,21 @@ impl DeployedServices {
         all.filter(|mount| mount["Type"] == "bind")
             .map(|mount| (text(&mount["Source"]).to_owned(), mount["BindOptions"]["CreateMountpoint"] == true))
             .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn job_has_failed_until_an_attempt_succeeds() {
+        let has_failed = |states: &[&str]| {
+            let service = json!({"Spec": {"Name": "job", "Mode": {"ReplicatedJob": {}}}});
+            let tasks = states.iter().map(|state| json!({"Slot": 0, "Status": {"State": state}})).collect();
+            DeployedServices(vec![ServiceTasks { service, tasks }]).failed_jobs().count() == 1
+        };
+        assert!(has_failed(&["failed", "ready"]));
+        assert!(!has_failed(&["failed", "complete"]) && !has_failed(&["running"]));
     }
 }

@@ -107,3 +107,28 @@ fn stopped_and_scaled_services_keep_their_files() {
     let _ = shop.skep("down").ok();
     wait("the removal", || that(shop.bed.d("worker1", "volume prune -af").ok().contains("shop_data"), "none"));
 }
+
+#[test]
+fn new_and_dropped_mounts_ask_and_the_advice_keeps_the_files() {
+    needs!();
+    let shop = Project::on(2);
+    let placed = "deploy: {placement: {constraints: [node.role == worker]}, update_config: {monitor: 1s}}";
+    let file =
+        |mounts: &str| format!("services: {{db: {{<<: *idle, volumes: [{mounts}], {placed}}}}}\nvolumes: {{data: {{}}}}");
+    let _ = shop.up(&file(""), "").ok();
+    let _ = shop.inside("shop_db", "mkdir -p /srv/d /empty && echo orders > /srv/d/rows && chown -R 70:71 /srv/d").ok();
+    let harmless = shop.up(&file("'data:/empty'"), "--dry-run");
+    assert!(harmless.code == 2 && !harmless.err.contains("new mount"), "{harmless:?}");
+
+    let asked = shop.up(&file("'data:/srv/d'"), "");
+    assert!(asked.code == 1 && asked.err.contains("the files that the task shop_db.1 has written there are lost"), "{asked:?}");
+    for command in asked.err.lines().filter(|line| line.starts_with("  skep ")) {
+        let _ = shop.bed.sh("manager", command).ok();
+    }
+    shop.bed.await_text("manager", "skep volume ls --swarm", "shop_data");
+    let _ = shop.skep("up --yes").ok();
+    assert_eq!(shop.inside("shop_db", "cat /srv/d/rows; stat -c %u:%g /srv/d /srv/d/rows").ok(), "orders\n70:71\n70:71");
+
+    shop.up(&file(""), "").fails("/srv/d starts empty after each update, and no longer has the files of shop_data");
+    shop.up(&file("'data:/srv/d:ro'"), "").fails("/srv/d becomes read-only");
+}
