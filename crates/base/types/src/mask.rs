@@ -43,6 +43,11 @@ fn login(rest: &str) -> Option<&str> {
     server.rsplit_once('@').filter(|(_, host)| !host.starts_with("sha256:")).map(|(login, _)| login)
 }
 
+/// Returns the passwords of the URLs in a value, also those with signs that a URL must escape.
+pub fn url_passwords(text: &str) -> impl Iterator<Item = &str> {
+    text.split("://").skip(1).filter_map(|rest| Some(rest.split_whitespace().next()?.rsplit_once('@')?.0.split_once(':')?.1))
+}
+
 /// Returns the positions of the secret values in the query of a URL. `rest` is the text that follows `://`.
 fn tokens(rest: &str) -> Vec<Range<usize>> {
     let url = rest.split(|c: char| c.is_whitespace() || "#\"'".contains(c)).next().unwrap_or_default();
@@ -183,14 +188,10 @@ impl Mask {
     }
 
     fn add_logins(&mut self, text: &str) {
-        for rest in text.split("://").skip(1) {
-            // Generated passwords often have signs that a URL must escape. Its parser then quotes a part as the port or the host.
-            let word = rest.split_whitespace().next().unwrap_or_default();
-            let password = word.rsplit_once('@').and_then(|(login, _)| login.split_once(':')).map(|(_, password)| password);
-            let parts = password.into_iter().flat_map(|password| password.split(['/', '?', '#', '@', ':']));
-            let secrets = password.into_iter().chain(parts).chain(tokens(rest).into_iter().map(|token| &rest[token]));
-            self.0.extend(secrets.filter(|secret| secret.len() >= MIN_SECRET).map(str::to_owned));
-        }
+        // A parser quotes the parts of a password with unescaped signs as the port or the host.
+        let passwords = url_passwords(text).flat_map(|password| password.split(['/', '?', '#', '@', ':']).chain([password]));
+        let tokens = text.split("://").skip(1).flat_map(|rest| tokens(rest).into_iter().map(move |token| &rest[token]));
+        self.0.extend(passwords.chain(tokens).filter(|secret| secret.len() >= MIN_SECRET).map(str::to_owned));
     }
 
     /// Returns a text without the values, and without the logins of URLs.

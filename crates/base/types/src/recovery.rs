@@ -317,3 +317,11 @@ pub enum Difference {
     /// A rehearsal leaves the service out, because no rule can stop the connections from the network with this name.
     Unconfined(String),
 }
+
+impl crate::object::Cluster {
+    /// True if the swarm is a rehearsal of a recovery, whose services must not reach other systems.
+    #[must_use]
+    pub fn is_trial(&self) -> bool {
+        self.recovery.as_ref().is_some_and(|state| state.is_trial)
+    }
+}

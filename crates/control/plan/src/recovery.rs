@@ -45,7 +45,7 @@ pub fn is_rehearsal(store: &Store) -> bool {
 /// True for a rehearsal that a user has requested. Nothing in it may connect to other systems.
 #[must_use]
 pub fn is_trial(store: &Store) -> bool {
-    store.cluster().and_then(|cluster| cluster.recovery.as_ref()).is_some_and(|state| state.is_trial)
+    store.cluster().is_some_and(|cluster| cluster.is_trial())
 }
 
 /// Returns the target of a swarm's backups.

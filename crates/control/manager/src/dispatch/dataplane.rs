@@ -121,7 +121,7 @@ pub(super) fn underlay(cluster: &Cluster, node: &Node) -> PlaneUnderlay {
         floating: cluster.way_in.floating.filter(|_addr| cluster.way_in.holder == Some(node.id)),
         is_withdrawn: !node.wants_visitors(),
         plain_links: cluster.tunnel.plain_links(node),
-        is_confined: cluster.recovery.as_ref().is_some_and(|state| state.is_trial),
+        is_confined: cluster.is_trial(),
     }
 }
 

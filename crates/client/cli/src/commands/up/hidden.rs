@@ -102,7 +102,7 @@ async fn read_task(task: &App, spec: &Value, target: &str) -> Result<Written, Fa
 
 /// True if a path of a container is another one, or below it.
 fn is_within(path: &str, outer: &str) -> bool {
-    path.strip_prefix(outer.trim_end_matches('/')).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    std::path::Path::new(path).starts_with(outer)
 }
 
 /// Judges the changes of a task's container at a path.

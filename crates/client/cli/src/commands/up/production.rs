@@ -7,7 +7,7 @@ use serde_json::Value;
 use skep_archive::Choice;
 use skep_compose::{Object, PREVIEW_FILE, Project, ServiceBuild, Stack, version_name};
 use skep_own_api::volumes::SwarmVolume;
-use skep_types::mask::is_sensitive;
+use skep_types::mask::{is_sensitive, url_passwords};
 use skep_types::stack::{DIGEST_LABEL, KEY_LABEL};
 
 use super::branch::repository;
@@ -165,11 +165,6 @@ fn settings_of_both(preview: &Stack, services: &[Value]) -> [BTreeSet<Setting>; 
 fn common_values(preview: &Stack, services: &[Value]) -> BTreeSet<String> {
     let [own, known] = settings_of_both(preview, services);
     own.intersection(&known).map(|(_, value)| value.clone()).collect()
-}
-
-/// Returns the passwords of the URLs in a text.
-fn url_passwords(text: &str) -> impl Iterator<Item = &str> {
-    text.split("://").skip(1).filter_map(|rest| Some(rest.split_whitespace().next()?.rsplit_once('@')?.0.split_once(':')?.1))
 }
 
 /// Returns the values with sensitive names, and the passwords of URLs.
