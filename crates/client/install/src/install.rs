@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use skep_cli::app::Failure;
 use skep_cli::client::{Client, DaemonAddress, ErrorStyle};
-use skep_cli::grammar::{Arity, Command, Matches};
+use skep_cli::grammar::{Arity, Command};
 use skep_cli::output::print;
 
 /// `install`.
@@ -38,14 +38,6 @@ pub(super) const UNINSTALL: Command = Command::new(
     &[flags::UNINSTALL],
     |a, m| Box::pin(removal::uninstall(a, m)),
 );
-
-/// Returns false if the user has requested the deletion of the data. Volumes may have the only copy of a database, or its backups.
-pub(crate) fn keeps_data(matches: &Matches) -> Result<bool, Failure> {
-    if matches.on("keep-data") && matches.on("delete-data") {
-        return Err(Failure::new("--keep-data and --delete-data conflict: use one of them"));
-    }
-    Ok(!matches.on("delete-data"))
-}
 
 /// Installed binary.
 const PROGRAM: &str = "/usr/local/bin/skep";

@@ -9,7 +9,8 @@ mod host;
 mod install;
 mod release;
 
-use skep_cli::grammar::Command;
+use skep_cli::app::Failure;
+use skep_cli::grammar::{Command, Matches};
 
 /// The commands of this crate.
 #[cfg(target_os = "linux")]
@@ -21,3 +22,11 @@ pub const COMMANDS: &[Command] = &[
     Command::external("install", "Install this program as a service of this host"),
     Command::external("uninstall", "Remove Skep from this host, with its containers and networks"),
 ];
+
+/// Returns false if the user has requested the deletion of the data. Volumes may have the only copy of a database, or its backups.
+fn keeps_data(matches: &Matches) -> Result<bool, Failure> {
+    if matches.on("keep-data") && matches.on("delete-data") {
+        return Err(Failure::new("--keep-data and --delete-data conflict: use one of them"));
+    }
+    Ok(!matches.on("delete-data"))
+}

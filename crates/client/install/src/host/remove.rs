@@ -28,7 +28,7 @@ pub(super) async fn remove(app: &App, matches: &Matches) -> Result<u8, Failure> 
     if is_lost && let Some(flag) = ["keep-data", "delete-data"].into_iter().find(|flag| matches.on(flag)) {
         return Err(Failure::new(format!("--lost does not connect to the host: use it without --{flag}")));
     }
-    let keep_data = crate::install::keeps_data(matches)?;
+    let keep_data = crate::keeps_data(matches)?;
     for node in &nodes {
         check(node, is_lost, members.is_local(node))?;
         if members.is_serving(node) {

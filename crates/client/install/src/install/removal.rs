@@ -26,7 +26,7 @@ const STOP_LIMIT: Duration = Duration::from_secs(120);
 
 pub(super) async fn uninstall(_: &App, matches: &Matches) -> Result<u8, Failure> {
     require_root()?;
-    let keep_data = super::keeps_data(matches)?;
+    let keep_data = crate::keeps_data(matches)?;
     let client = daemon();
     let info = client.call("GET", "/info", None).await.ok();
     let places = [PROGRAM, unit::UNIT, EXEC_ROOT, DATA_ROOT];
