@@ -81,6 +81,11 @@ async fn begin_swarm(app: &App, key: &RecoveryKey) -> Result<bool, Failure> {
     Ok(is_new)
 }
 
+/// True if nothing is left to restore.
+fn is_complete(view: &RecoveryView) -> bool {
+    view.stacks.values().all(Vec::is_empty) && view.volumes.is_empty()
+}
+
 /// Describes the work.
 fn describe(view: &RecoveryView) -> String {
     let time = &view.backup.time;
@@ -88,7 +93,8 @@ fn describe(view: &RecoveryView) -> String {
         view.stacks.iter().filter(|(_, missing)| !missing.is_empty()).map(|(name, _)| name.as_str()).collect();
     let age = ago_text(time).to_lowercase();
     let mut text = match stacks.join(", ") {
-        names if names.is_empty() => format!("This swarm has all services in the backup of {} ({age}).\n", local_time(time)),
+        _ if is_complete(view) => format!("This swarm has all services in the backup of {} ({age}).\n", local_time(time)),
+        names if names.is_empty() => format!("Volumes from the backup of {} ({age}):\n", local_time(time)),
         names => format!("Stacks from the backup of {} ({age}): {names}\n", local_time(time)),
     };
     let row = |MissingVolume { name, hostname, directory, backup }: &MissingVolume| {
@@ -278,7 +284,7 @@ async fn recover(app: &App, matches: &Matches) -> Result<u8, Failure> {
     }
     print(&if replace {
         "The stacks are recovered. Point their host names to the new servers.\n".to_owned()
-    } else if view.stacks.values().all(Vec::is_empty) {
+    } else if is_complete(&view) {
         format!("Nothing was restored: this is the earlier rehearsal. {END_REHEARSAL}.\n")
     } else {
         let limit = if view.warnings.is_empty() { "" } else { ", except for what the warnings above name" };

@@ -41,7 +41,6 @@ impl Sequence {
             self.recover_with("--rehearse")?;
             that(content() == before, "a rehearsal has changed the target")?;
             self.replace_all()?;
-            // The rehearsal has written rows of its own.
             self.check_rows()?;
             self.losses.is_accepted = true;
             self.losses.restored = rows;
@@ -69,9 +68,15 @@ impl Sequence {
             command += &format!(" --origin {volume}={}", origins.split(' ').next().unwrap_or_default());
             run = self.swarm.run(&command);
         }
-        // All hosts write to the directory of the journal.
-        let is_expected = |line: &str| !line.starts_with("WARNING") || line.contains("journal");
-        that(run.code == 0 && run.out.lines().all(is_expected), format!("recover {option}: {}{}", run.out, run.err))
+        // All hosts write to the directory of the journal. A rehearsal restores the volumes, but runs nothing on the host's network.
+        let is_expected = |line: &str| {
+            !line.starts_with("WARNING") || line.contains("journal") || line.contains("is left out of the rehearsal")
+        };
+        let has_restored = run.out.contains("Restoring ") && !run.out.contains("Nothing was restored");
+        that(
+            run.code == 0 && has_restored && run.out.lines().all(is_expected),
+            format!("recover {option}: {}{}", run.out, run.err),
+        )
     }
 
     /// Replaces the swarm by one of three empty hosts.
