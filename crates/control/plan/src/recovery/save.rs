@@ -23,10 +23,15 @@ use crate::volume;
 /// Time for which the backup waits for the end of a deploy. One that hangs must not keep the changes of other stacks from the target.
 const DEPLOY: Duration = Duration::from_secs(15 * 60);
 
-/// True while a backup would have half of a deploy.
+/// True while a backup would have half of a deploy. It has nothing of a preview.
 #[must_use]
 pub fn is_deploying(store: &Store, now: Time) -> bool {
-    store.deploys().any(|deploy| !deploy.record.state.is_final() && now.since(deploy.record.started) < DEPLOY)
+    let is_preview = |stack: &str| {
+        let mut services = store.services_of_stack(stack).peekable();
+        services.peek().is_some() && services.all(|service| service.spec.labels.contains_key(EXPIRES))
+    };
+    let mut running = store.deploys().filter(|deploy| !deploy.record.state.is_final());
+    running.any(|deploy| now.since(deploy.record.started) < DEPLOY && !is_preview(&deploy.stack))
 }
 
 /// Returns the backup of all stacks but previews.

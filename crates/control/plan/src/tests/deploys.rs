@@ -61,6 +61,7 @@ fn ordered(text: &str) -> OrderedService {
             "patient" => update.monitor = Duration::from_secs(90),
             "deadline" => drop(spec.labels.insert(skep_options::DEADLINE.to_owned(), "20s".to_owned())),
             "protected" => skep_options::protect::add(&mut spec.labels, skep_options::VOLUME_WAIT, "forever"),
+            "preview" => drop(spec.labels.insert(skep_options::EXPIRES.to_owned(), "2030-01-01T00:00:00Z".to_owned())),
             "files" => spec.task.container.mounts.push(Mount { source: words[0].to_owned(), ..Mount::default() }),
             "format1" | "format2" => spec.task.container.args.push((*option).to_owned()),
             "built" => spec.task.image_pin = Some(ImagePin::new(words[1].to_owned(), NodeId(1), Time(0))),
@@ -384,5 +385,19 @@ fn invalid_requests_have_no_steps() {
     ] {
         let order = DeployOrder { services: services.map(ordered).into(), ..DeployOrder::default() };
         assert!(deploy::steps(&store, stack, &order).unwrap_err().contains(error), "{error}");
+    }
+}
+
+#[test]
+fn deploy_delays_the_backup_of_the_stacks_unless_it_is_a_preview() {
+    for (service, delays) in [("web slow", true), ("web slow preview", false)] {
+        let mut w = Testbed::new(1);
+        let deploy = Deploy { stack: "shop".to_owned(), ..w.begin_deploy(&[service], &[]) };
+        w.index += 1;
+        w.apply(&Transaction {
+            deploys: vec![("shop".to_owned(), Some(Arc::new(deploy)))],
+            ..Transaction::new(w.now, vec![], vec![])
+        });
+        assert_eq!(crate::recovery::is_deploying(&w.store, w.now), delays);
     }
 }
