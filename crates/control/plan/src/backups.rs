@@ -106,7 +106,10 @@ pub fn revise(
         plan_next(&mut state, settings, None, now);
         for item in state.items.values_mut() {
             let last = item.last.map_or(now, |last| last.at);
-            (item.overdue_at, item.is_overdue) = (settings.overdue(&state.zone, last), false);
+            // A shorter period applies from now on, and does not extend the time that was left.
+            let granted = settings.overdue(&state.zone, now).into_iter().chain(item.overdue_at).min();
+            item.overdue_at = settings.overdue(&state.zone, last).map(|at| at.max(granted.unwrap_or(at)));
+            item.is_overdue = false;
             // The new settings may be the remedy for a failure.
             item.retry_at = None;
         }

@@ -112,6 +112,8 @@ pub(crate) fn notice(requested: &ServiceSpec, service: &Service) -> Option<Strin
     else {
         return None;
     };
+    // A deploy applies the requested number later.
+    service.scale.as_ref()?;
     let name = &service.spec.name;
     // The default number of a new service is 1, whatever its minimum.
     let is_default = *requested == 1 && service.previous_spec.is_none();
@@ -148,7 +150,9 @@ mod tests {
     fn ignored_number_causes_a_warning() {
         let spec =
             |replicas| ServiceSpec { name: "web".into(), mode: ServiceMode::Replicated { replicas }, ..ServiceSpec::default() };
-        let service = Service::new(ServiceId(1), spec(7), Time(1));
+        let mut service = Service::new(ServiceId(1), spec(7), Time(1));
+        assert_eq!(notice(&spec(2), &service), None, "no load determines the number");
+        service.scale = Some(Box::default());
         assert_eq!(notice(&spec(7), &service), None);
         let text = notice(&spec(2), &service).unwrap_or_default();
         assert!(text.starts_with("web has 7 replicas, not 2: its load determines the number"), "{text}");

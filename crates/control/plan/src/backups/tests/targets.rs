@@ -96,3 +96,17 @@ fn backups_that_a_named_target_lacks_are_forgotten_and_made_at_once() {
         assert_eq!(tables.item(1).attempt.is_some(), is_due, "{content:?}");
     }
 }
+
+#[test]
+fn shorter_period_makes_no_backup_overdue_at_once() {
+    let mut tables = Tables::new();
+    tables.service(1, spec("db", &[]), 0);
+    tables.decide(3 * HOUR);
+    tables.complete(3 * HOUR);
+    let old = Arc::clone(tables.store.service(ServiceId(1)).expect("exists"));
+    let mut new = Service { spec: spec("db", &[(BACKUP, "0 * * * *")]), ..Service::clone(&old) };
+    let settings = ServiceOptions::parse(&new.spec).backup.expect("valid");
+    revise(&tables.store, settings.as_ref(), Some(&old), &mut new, Vec::new(), at(12 * HOUR + MINUTE));
+    tables.write(vec![Op::PutService(Box::new(new))]);
+    assert_eq!(tables.item(1).overdue_at, Some(at(14 * HOUR)));
+}
