@@ -141,6 +141,7 @@ pub fn placement(cause: &PlacementCause) -> String {
         PlacementCause::SharedVolume => "its replicas share a volume, so they run on one node".to_owned(),
         PlacementCause::Files(node, files) => format!("stays on {node}, which has {}", files_text(files)),
         PlacementCause::Host(node) => format!("stays on {node}, whose network or sockets it uses"),
+        PlacementCause::Managers => "runs on a manager, because it uses the socket of the engine".to_owned(),
         PlacementCause::Directory(node, directory) => {
             format!("has {} of {node} as the volume {}", directory.path, directory.volume)
         }
@@ -178,6 +179,10 @@ pub fn obstacle(obstacle: &Obstacle) -> String {
             "it runs beside {}, and no node meets all of their constraints ({}): change one of them",
             members.join(", "),
             constraints.join(", ")
+        ),
+        Obstacle::CrowdedVolume(volume) => format!(
+            "its replicas share the volume {volume}, so they run on one node, and max_replicas_per_node forbids that: remove it, or \
+             give each node its own files with the label skep.volume.shared=false"
         ),
         Obstacle::ExcludesNewVolume { node, volume } => {
             format!(

@@ -73,6 +73,8 @@ pub enum PlacementCause {
     Files(String, Vec<NodeFiles>),
     /// It uses the network or sockets of this node.
     Host(String),
+    /// It uses the engine's socket, with which only managers control the swarm.
+    Managers,
     /// This node has the directory with the files of a volume.
     Directory(String, PlannedDirectory),
     /// This path stays a bind mount.
@@ -93,6 +95,8 @@ pub enum Obstacle {
         /// The constraints of all of them.
         constraints: Vec<String>,
     },
+    /// Its replicas share this volume, and are more than one node may run.
+    CrowdedVolume(String),
     /// Its constraints exclude the node on which a volume would get its first files.
     ExcludesNewVolume {
         /// The manager.

@@ -35,6 +35,7 @@ pub(super) fn plan(store: &Store, facts: &FileFacts, services: &mut [StackServic
     finder.follow_addresses(services);
     finder.share_host(services);
     follow_volumes(services);
+    finder.prefer_managers(services);
 }
 
 pub(super) fn names_node(spec: &ServiceSpec) -> bool {
@@ -128,6 +129,10 @@ impl<'a> NodeFinder<'a> {
             if shares_volume(spec) && (is_recorded || node.is_some()) {
                 spec.labels.insert(VOLUME_SHARED.to_owned(), "true".to_owned());
                 self.plan.placements.push((spec.name.clone(), PlacementCause::SharedVolume));
+                if (1..spec.mode.replicas()).contains(&spec.task.placement.max_replicas) {
+                    let volume = local_volumes(spec).next().unwrap_or_default().to_owned();
+                    self.plan.obstacles.push((spec.name.clone(), Obstacle::CrowdedVolume(volume)));
+                }
             }
             if let Some(node) = node.filter(|_| has_paths) {
                 add_tie(spec, node);

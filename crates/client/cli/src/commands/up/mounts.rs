@@ -155,13 +155,14 @@ pub(super) fn decide(stack: &mut Stack, surroundings: &Surroundings<'_>) -> Moun
             let outer = path.ancestors().filter(is_related).last();
             let mut note = |line: String| needs.notes.entry(name.clone()).or_default().push(line);
             let kind = (outer.is_none() && is_local).then(|| (surroundings.examine)(&path));
+            let may_be_empty = kind == Some(LocalPath::Missing) && mount["BindOptions"]["CreateMountpoint"] != false;
             let stays = surroundings.is_on_node && matches!(kind, Some(LocalPath::Missing | LocalPath::Immovable));
             if kind == Some(LocalPath::Missing) {
                 note(format!("{} does not exist, so the tasks get an empty directory", shown(&path)));
             }
             match outer {
                 _ if shared.iter().any(|shared| path.starts_with(shared)) => {}
-                None if kind == Some(LocalPath::Missing) && !stays && mount["BindOptions"]["CreateMountpoint"] != false => {
+                None if may_be_empty => {
                     *mount = json!({"Type": "tmpfs", "Target": mount["Target"], "ReadOnly": true});
                 }
                 None if is_local && !stays => {
@@ -311,6 +312,15 @@ volumes: {data: {driver_opts: {type: none, o: bind, device: ./data}}}";
             assert_eq!(needs.questions.len(), questions);
             assert!(!needs.directories.contains_key("/x/data"));
         }
+    }
+
+    #[test]
+    fn missing_read_only_directory_ties_no_service() {
+        let (directory, in_use, copies) = (Path::new("/x"), &BTreeMap::new(), &BTreeSet::new());
+        let mut stack = stack("services: {app: {image: i, volumes: ['./plugins:/plugins:ro']}}");
+        let needs =
+            decide(&mut stack, &Surroundings { directory, is_on_node: true, in_use, copies, examine: &|_| LocalPath::Missing });
+        assert!(needs.paths.is_empty() && mounts(&stack.services[0].body).all(|mount| mount["Type"] == "tmpfs"));
     }
 
     #[test]

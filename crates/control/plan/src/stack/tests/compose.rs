@@ -261,3 +261,33 @@ fn port_that_opens_a_database_or_a_guarded_site_is_a_question_once() {
         assert_eq!(deploy(&store, publishing(target, None)).questions, []);
     }
 }
+
+#[test]
+fn user_of_the_engine_socket_stays_on_managers_and_ties_no_service() {
+    let services = |socket: &str| {
+        let mut sidecar = service("sidecar", &["pg", socket]);
+        sidecar.paths.clear();
+        vec![service("db", &["pg"]), sidecar]
+    };
+    let constraints =
+        |plan: &StackPlan| Vec::from_iter(plan.services.iter().map(|one| one.spec.task.placement.constraints.join(" ")));
+    let store = swarm();
+    assert_eq!(constraints(&deploy(&store, goal(services("/var/run/docker.sock"), &[]))), ["", "node.role==manager"]);
+    assert_eq!(ties(&deploy(&store, goal(services("/run/php.sock"), &[]))), [Some(1); 2]);
+    let mut on_workers = services("/run/docker.sock");
+    on_workers[0].spec.task.placement.constraints = vec!["node.role==worker".to_owned()];
+    assert_eq!(constraints(&deploy(&store, goal(on_workers, &[]))), ["node.role==worker", ""]);
+}
+
+#[test]
+fn replicas_that_share_a_volume_must_fit_on_one_node() {
+    for (max_replicas, fits) in [(0, true), (2, false), (3, true)] {
+        let mut web = service("web", &["uploads"]);
+        (web.spec.mode, web.spec.task.placement.max_replicas) = (ServiceMode::Replicated { replicas: 3 }, max_replicas);
+        let obstacles = deploy(&swarm(), goal(vec![web], &[])).obstacles;
+        assert_eq!(
+            obstacles.first().map(|(_, found)| found.clone()),
+            (!fits).then(|| Obstacle::CrowdedVolume("uploads".into()))
+        );
+    }
+}

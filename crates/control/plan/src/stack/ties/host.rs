@@ -3,12 +3,13 @@
 use std::net::IpAddr;
 use std::path::Path;
 
+use skep_options::GROUP;
 use skep_options::standby::COPIES;
 use skep_options::volume::has_many_tasks;
 use skep_state::NodeTag;
 use skep_types::NodeId;
-use skep_types::path::{is_runtime, is_socket};
-use skep_types::spec::{MountKind, PortConfig, ServiceSpec};
+use skep_types::path::{is_engine_socket, is_runtime, is_socket};
+use skep_types::spec::{MountKind, PortConfig, Role, ServiceSpec};
 use skep_types::stack_plan::{Notice, PlacementCause, StackService};
 
 use super::users::local_volumes;
@@ -16,17 +17,27 @@ use super::{NodeFinder, add_tie, keys};
 use crate::constraint::admits;
 use crate::stack::defaults::uses_host_network;
 
+/// The constraint for users of the engine's socket.
+const ON_MANAGERS: &str = "node.role==manager";
+
 /// True if a service communicates through its host, and the files have not prepared it for several.
 pub(in crate::stack) fn needs_host(spec: &ServiceSpec) -> bool {
-    let binds = spec.task.container.mounts.iter().filter(|mount| mount.kind == MountKind::Bind);
     let uses_host = uses_host_network(spec)
         || spec.endpoint.ports.iter().any(|port| port.host_ip.is_some_and(|address| address.is_loopback()))
-        || binds.map(|mount| Path::new(&mount.source)).any(|path| is_runtime(path) || is_socket(path));
-    let is_for_swarm = spec.mode.is_global()
+        || bound_paths(spec).any(|path| (is_runtime(path) || is_socket(path)) && !is_engine_socket(path));
+    uses_host && !is_for_swarm(spec)
+}
+
+fn bound_paths(spec: &ServiceSpec) -> impl Iterator<Item = &Path> {
+    spec.task.container.mounts.iter().filter(|mount| mount.kind == MountKind::Bind).map(|mount| Path::new(&mount.source))
+}
+
+/// True if the files have settings that only make sense with several nodes.
+fn is_for_swarm(spec: &ServiceSpec) -> bool {
+    spec.mode.is_global()
         || has_many_tasks(spec)
         || spec.labels.contains_key(COPIES)
-        || spec.task.resources.reserve_nano_cpus > 0;
-    uses_host && !is_for_swarm
+        || spec.task.resources.reserve_nano_cpus > 0
 }
 
 fn has_constraints(service: &&StackService) -> bool {
@@ -67,6 +78,37 @@ impl NodeFinder<'_> {
                 let cause = PlacementCause::Host(self.hostname(node));
                 self.plan.placements.push((spec.name.clone(), cause));
             }
+        }
+    }
+
+    /// Keeps the users of the engine's socket on managers, unless they or their volumes belong to a worker. Each node has that socket,
+    /// but only a manager's shows the swarm.
+    pub(super) fn prefer_managers(&mut self, services: &mut [StackService]) {
+        let is_worker = |node: NodeId| self.store.node(node).is_some_and(|node| node.role != Role::Manager);
+        let belongs = |service: &StackService| {
+            let spec = &service.spec;
+            let volumes: Vec<&str> = local_volumes(spec).collect();
+            let shares = |other: &&StackService| local_volumes(&other.spec).any(|name| volumes.contains(&name));
+            let running = self.store.service_by_name(&spec.name).map(|old| self.running_on(old)).unwrap_or_default();
+            let mut nodes = volumes.iter().flat_map(|name| self.volume_nodes(name)).chain(running);
+            let has_manager = |users: &[&StackService]| self.store.managers().any(|node| self.fits(users, node.id));
+            !nodes.any(is_worker) && has_manager(&services.iter().filter(shares).collect::<Vec<_>>())
+        };
+        let is_free = |service: &&StackService| {
+            !has_constraints(service) && !is_for_swarm(&service.spec) && !service.spec.labels.contains_key(GROUP)
+        };
+        let had_constraint = |service: &StackService| {
+            let old = self.store.service_by_name(&service.spec.name);
+            old.is_some_and(|old| old.spec.task.placement.constraints == [ON_MANAGERS])
+        };
+        let users = services.iter().filter(|service| bound_paths(&service.spec).any(is_engine_socket)).filter(is_free);
+        let names: Vec<String> = users
+            .filter(|service| had_constraint(service) || belongs(service))
+            .map(|service| service.spec.name.clone())
+            .collect();
+        for service in services.iter_mut().filter(|service| names.contains(&service.spec.name)) {
+            service.spec.task.placement.constraints.push(ON_MANAGERS.to_owned());
+            self.plan.placements.push((service.spec.name.clone(), PlacementCause::Managers));
         }
     }
 
