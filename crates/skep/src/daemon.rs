@@ -350,6 +350,7 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
     images.connect(Arc::new(images::NodeImages(cluster.node.clone())));
     moves.connect(Arc::new(volumes::NodeVolumes(cluster.node.clone())));
     tokio::spawn(volumes::report_changes(cluster.node.clone(), engine.volumes.changes()));
+    tokio::spawn(disk::watch_errors(Arc::clone(&engine.volumes)));
     tokio::spawn(volumes::watch_directories(Arc::clone(&engine.volumes)));
     tokio::spawn(images::keep_copies(cluster.node.clone(), Arc::clone(&images)));
     tokio::spawn(images::keep_pulled(cluster.node.clone(), Arc::clone(&images)));

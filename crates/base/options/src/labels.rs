@@ -75,8 +75,6 @@ pub const VOLUME_BEFORE: &str = "skep.volume.before";
 pub const VOLUME_SHARED: &str = "skep.volume.shared";
 /// Service option: the name of the main service, beside whose tasks those of this service run.
 pub const GROUP: &str = "skep.group";
-/// Default of [`VOLUME_WAIT`], enough for most reboots.
-const DEFAULT_VOLUME_WAIT: Duration = Duration::from_secs(120);
 /// Option of services, networks, secrets and configs: the time at which the managers remove the object. Objects of a stack end together.
 pub const EXPIRES: &str = "skep.expires";
 /// Node option: with the value `update`, draining the node replaces tasks according to the update order and parallelism
@@ -159,17 +157,11 @@ pub fn returns_after_drain(node: &Labels) -> bool {
     node.get(DRAIN).is_some_and(|v| v == "return")
 }
 
-/// Returns how long a task waits for the node with the files of its volumes. `None` means without limit.
+/// Returns the time after which the label [`VOLUME_WAIT`] lets a task start without the files of its volumes. A stored value that this
+/// release cannot read sets no limit.
 #[must_use]
 pub fn volume_wait(service: &Labels) -> Option<Duration> {
-    match value(service, VOLUME_WAIT).as_deref() {
-        Some("forever") => None,
-        // A stored value that this release cannot read must not start a task with empty volumes.
-        Some(text) => skep_units::duration::parse_positive(text).ok(),
-        // A standby or a backup shows that the files matter.
-        None if standby::is_requested(service) || service.contains_key(backup::BACKUP) => None,
-        None => Some(DEFAULT_VOLUME_WAIT),
-    }
+    skep_units::duration::parse_positive(&value(service, VOLUME_WAIT)?).ok()
 }
 
 /// Returns the time at which an object is removed. `None` if it stays.
@@ -408,7 +400,7 @@ mod tests {
     #[test]
     fn tasks_wait_for_their_volumes_as_long_as_the_label_says() {
         let minutes = |count: u64| Some(Duration::from_secs(count * 60));
-        assert_eq!(volume_wait(&Labels::new()), minutes(2));
+        assert_eq!(volume_wait(&Labels::new()), None);
         for (text, expected) in [("0", minutes(0)), ("0s", minutes(0)), ("10m", minutes(10)), ("forever", None)] {
             let labels = one(VOLUME_WAIT, text);
             assert_eq!((check_service(&labels), volume_wait(&labels)), (Ok(()), expected), "{text}");

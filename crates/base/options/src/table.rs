@@ -98,5 +98,5 @@ pub const LABELS: &[Label] = &[
     label("skep.volume.interval", Form::Duration, "`1m`", "age that the copy on the standby should not exceed"),
     label("skep.volume.max-age", Form::Duration, "`5m`, or two intervals", "an older copy is used only on request"),
     label("skep.volume.shared", Form::TrueOrFalse, "`false`", "all replicas use the same files of their volumes, so they run on one node and move together"),
-    label("skep.volume.wait", Form::Duration, "`2m`; `forever` with a standby or backups", "how long a task waits for the node [with its volumes](volumes.md); also `0` or `forever`"),
+    label("skep.volume.wait", Form::Duration, "`forever`; `2m` if each replica has its own files under one name", "how long a task waits for the node [with its volumes](volumes.md); also `0` or `forever`"),
 ];

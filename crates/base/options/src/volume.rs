@@ -1,19 +1,41 @@
 //! The effect of labels on the volumes of a service: their protection, and the names that have records.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use skep_types::history::COMPOSE_LABEL;
 use skep_types::object::Service;
-use skep_types::spec::{ContainerSpec, ServiceMode, ServiceSpec};
+use skep_types::spec::{ContainerSpec, Labels, ServiceMode, ServiceSpec};
 use skep_types::volume::on_node;
 use skep_types::volume_record::{MAX_SLOT, slot_name};
 
-use crate::{SCALE_MAX, VOLUME_SHARED, shares_volumes, volume_wait};
+use crate::{SCALE_MAX, VOLUME_SHARED, VOLUME_WAIT, backup, shares_volumes, standby, volume_wait};
+
+/// Time for which a replica waits for the node with its own files, enough for most reboots.
+const REPLICA_WAIT: Duration = Duration::from_secs(120);
+
+/// True if the labels of a service show that its files matter.
+#[must_use]
+pub fn requests_protection(service: &Labels) -> bool {
+    if service.contains_key(VOLUME_WAIT) {
+        return volume_wait(service).is_none();
+    }
+    standby::is_requested(service) || service.contains_key(backup::BACKUP)
+}
+
+/// Returns how long a task waits for the node with the files of its volumes. `None` means without limit, which is the default unless
+/// each node has its own files under their names.
+#[must_use]
+pub fn wait(service: &Service) -> Option<Duration> {
+    let labels = &service.spec.labels;
+    let has_records = || !recorded_names(service, &service.spec.task.container, 1).is_empty();
+    volume_wait(labels).or_else(|| (!requests_protection(labels) && !has_records()).then_some(REPLICA_WAIT))
+}
 
 /// True if the volumes of a service are required: its tasks never start without their files.
 #[must_use]
 pub fn is_required(service: &Service) -> bool {
-    volume_wait(&service.spec.labels).is_none()
+    wait(service).is_none()
 }
 
 /// Returns the highest number of tasks that a service can have at a time. `None` if it has one on each node.
@@ -80,6 +102,23 @@ mod tests {
     use skep_types::{ServiceId, Time};
 
     use super::*;
+
+    #[test]
+    fn only_files_without_a_record_have_a_default_limit() {
+        for (replicas, name, label, expected) in [
+            (1, "pg", None, None),
+            (3, "pg-{{.Task.Slot}}", None, None),
+            (3, "cache", None, Some(REPLICA_WAIT)),
+            (1, "{{.Node.Hostname}}", None, Some(REPLICA_WAIT)),
+            (3, "cache", Some("forever"), None),
+            (1, "pg", Some("0"), Some(Duration::ZERO)),
+        ] {
+            let mut spec = ServiceSpec { mode: ServiceMode::Replicated { replicas }, ..ServiceSpec::default() };
+            spec.task.container.mounts = vec![Mount { source: name.to_owned(), ..Mount::default() }];
+            spec.labels.extend(label.map(|value| (VOLUME_WAIT.to_owned(), value.to_owned())));
+            assert_eq!(wait(&Service::new(ServiceId(1), spec, Time(1))), expected, "{replicas} with {name}");
+        }
+    }
 
     #[test]
     fn names_that_many_tasks_share_have_no_record() {

@@ -23,6 +23,7 @@ pub mod deploy;
 pub mod devices;
 pub mod digest;
 pub mod directory;
+pub mod disk;
 pub mod edits;
 pub mod entry;
 pub mod exec;

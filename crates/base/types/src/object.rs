@@ -213,6 +213,9 @@ pub struct NodeDescription {
     /// The disk with the daemon's data has less free space than [`crate::host::MIN_FREE_SPACE`].
     #[serde(default)]
     pub has_full_disk: bool,
+    /// The path and the error of a disk with the daemon's data that fails. Empty if they work.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub disk_error: String,
     /// The largest data on a disk that is almost full. Empty otherwise.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub disk_warning: String,
@@ -262,17 +265,6 @@ impl NodeDescription {
     #[must_use]
     pub fn has_socket_volume(&self, name: &str) -> bool {
         self.volumes.as_ref().is_some_and(|volumes| volumes.of_socket.contains(name))
-    }
-
-    /// Returns `full` or `almost full`, with the largest data if they are known. `None` if the disk has room.
-    #[must_use]
-    pub fn disk_state(&self) -> Option<String> {
-        match (self.has_full_disk, self.disk_warning.as_str()) {
-            (false, "") => None,
-            (true, "") => Some("full".to_owned()),
-            (false, largest) => Some(format!("almost full ({largest})")),
-            (true, largest) => Some(format!("full ({largest})")),
-        }
     }
 }
 

@@ -72,6 +72,9 @@ pub struct NodeVolume {
     /// The options of the volume place its files outside of Skep's directory, so they cannot move.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_options: bool,
+    /// The disk with the files fails. The other fields may then be wrong.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_failed: bool,
     /// Earlier files that a user has removed, or replaced by a backup. This distinguishes them from files that were lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub discarded: Option<VolumeFiles>,
@@ -137,7 +140,7 @@ pub enum Admission {
     Granted(Option<OriginId>),
     /// A user has removed or replaced the files. The task starts with those that the node has now, as for [`ClaimedFiles::Any`].
     Discarded,
-    /// The node has other files, or none.
+    /// The node has other files, none, or none that it can use.
     Refused,
 }
 
@@ -153,6 +156,7 @@ impl VolumeClaim {
             ClaimedFiles::Installed { id, .. } => files.installed == Some(id),
         };
         match self.files {
+            _ if volume.has_failed => Admission::Refused,
             ClaimedFiles::Any => Admission::Granted(None),
             _ if volume.files.is_some_and(is_claimed) => Admission::Granted(self.files.origin()),
             _ if volume.discarded.is_some_and(is_claimed) => Admission::Discarded,
@@ -220,6 +224,16 @@ mod tests {
             assert_eq!(admit(stamped, other, files(7, 2)), Admission::Refused, "{other:?}");
             assert_eq!(admit(stamped, other, files(7, 4)), Admission::Discarded, "{other:?}");
             assert_eq!(admit(ClaimedFiles::Any, other, None), Admission::Granted(None));
+        }
+    }
+
+    #[test]
+    fn files_on_a_failed_disk_are_neither_admitted_nor_taken_for_removed() {
+        let stamped = ClaimedFiles::Stamped(Stamp { origin: OriginId(7), generation: 4 });
+        for (claimed, present) in [(stamped, files(7, 4)), (stamped, None), (ClaimedFiles::Any, None)] {
+            let claim = VolumeClaim { name: "pg".to_owned(), generation: 4, files: claimed };
+            let volume = NodeVolume { files: present, discarded: files(7, 4), has_failed: true, ..NodeVolume::default() };
+            assert_eq!(claim.admit(&volume), Admission::Refused);
         }
     }
 

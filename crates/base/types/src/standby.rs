@@ -57,6 +57,9 @@ pub struct Standby {
     /// The reason why the copy is not updated, or not used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+    /// An age above its interval that the copy has exceeded. It still takes over.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub late: Option<Duration>,
     /// A user has ordered the takeover, and accepts a copy of this age.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepted_age: Option<Duration>,
@@ -164,6 +167,9 @@ pub struct StandbyReport {
     /// For the primary: its volumes, while it has no lease. Their containers are frozen.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub frozen: Vec<String>,
+    /// For the node with the copy: the last pass did not fit on its disk.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_space: bool,
     /// The reason why the node cannot do its work.
     pub error: Option<String>,
 }

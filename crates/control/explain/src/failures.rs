@@ -237,6 +237,13 @@ fn failover(service: &Value, node: &str) -> Option<String> {
     if standby::protected(service, node) == 0 {
         return None;
     }
+    let mut own = standby::rows(service, "Standbys").filter(|row| row["Primary"] == node);
+    if let Some(age) = own.find_map(|row| row["OlderThan"].as_str()) {
+        return Some(format!(
+            "{} fails over, and loses over {age} of changes: its standby is late",
+            text(service, "/Spec/Name")
+        ));
+    }
     let labels = serde_json::from_value(service["Spec"]["Labels"].clone()).ok()?;
     let loss = skep_options::standby::interval(&labels);
     Some(format!(

@@ -41,9 +41,9 @@ fn slots(service: &Value, running: &[&Value]) -> BTreeSet<u64> {
     slot_numbers(wanted(service), known.filter_map(|row| row["Slot"].as_u64()))
 }
 
-/// True if a standby reports an error.
+/// True if a standby reports an error, or is late.
 pub(crate) fn has_failed(service: &Value) -> bool {
-    rows(service, "Standbys").any(|standby| standby["Error"].is_string())
+    rows(service, "Standbys").any(|standby| standby["Error"].is_string() || standby["OlderThan"].is_string())
 }
 
 /// Returns the number of a service's tasks that would continue on a standby if a node failed.
@@ -137,7 +137,10 @@ fn describe(task: &str, standby: &Value, names: &Names, now: Moment) -> String {
     let node = names.node(text(standby, "/Node"));
     let error = text(standby, "/Error");
     let state = match text(standby, "/State") {
-        "current" if error.is_empty() => "is up to date".to_owned(),
+        "current" if error.is_empty() => match standby["OlderThan"].as_str() {
+            Some(age) => format!("is late: its copy is over {age} old, because copying takes too long"),
+            None => "is up to date".to_owned(),
+        },
         "current" => "is not being updated".to_owned(),
         "outdated" => format!("is not up to date since {}, and does not take over", clock(text(standby, "/Since"), now)),
         _ if error.is_empty() => "is taking over".to_owned(),
@@ -191,6 +194,15 @@ pub(crate) fn lines(service: &Value, running: &[&Value], nodes: &[Value], names:
         let task = format!("{}.{slot}", text(service, "/Spec/Name"));
         let is_within = |row: &Value, span: Moment| parse(text(row, "/Time")).is_some_and(|time| now - time < span);
         let last = rows(service, "Failovers").rfind(|row| row["Slot"] == slot).filter(|row| is_within(row, RECENT));
+        // The return of a directory, or a drain, does not bring back the changes that an earlier failover has lost.
+        let has_loss = |row: &&Value| row["Slot"] == slot && row["Missing"].as_u64() > Some(0) && is_within(row, RECENT);
+        if let Some(loss) = rows(service, "Failovers").rfind(has_loss).filter(|loss| Some(*loss) != last) {
+            lines.push(failover(&task, loss, nodes, names, now));
+            lines.push(
+                "    The former files may have these changes. skep volume ls --swarm --all lists those that are kept."
+                    .to_owned(),
+            );
+        }
         lines.extend(last.map(|last| failover(&task, last, nodes, names, now)));
         let has_moved_on = |own: &&&Value| own["Slot"] == slot && last.is_some_and(|last| own["NodeID"] != last["To"]);
         let present = running.iter().find(has_moved_on).map(|own| names.node(text(own, "/NodeID")));
@@ -242,6 +254,8 @@ mod tests {
         service["Standbys"] = json!([{"Slot": 1, "Volumes": ["pg"], "Primary": "node1", "Node": "node3", "State": "current"}]);
         assert_eq!(of(&service), ["  db.1: its standby on node3 is up to date"]);
         assert_eq!((protected(&service, "node1"), protected(&service, "node3"), has_failed(&service)), (1, 0, false));
+        service["Standbys"][0]["OlderThan"] = json!("2m30s");
+        assert!(of(&service)[0].contains("is late: its copy is over 2m30s old") && has_failed(&service));
         (service["Standbys"][0]["State"], service["Standbys"][0]["Error"]) = (json!("taking-over"), json!("its copy is old"));
         assert_eq!(of(&service), ["  db.1: its standby on node3 does not take over: its copy is old"]);
         let manager = [json!({"ID": "node3", "Spec": {"Role": "manager"}})];
@@ -268,6 +282,14 @@ mod tests {
         assert!(matches!(&follower[..], [line] if line.starts_with("  side.1 moved to its standby")), "{follower:?}");
         (service["Spec"]["Mode"]["Replicated"]["Replicas"], service["Scale"]) = (json!(0), json!({"Asleep": true}));
         assert_eq!(lines(&service, &[], &nodes, &names, now)[1], "  db.1 has no standby. It can get one when it runs again");
+    }
+
+    #[test]
+    fn planned_failover_does_not_hide_an_earlier_loss() {
+        let row = |missing: u64, time: &str| json!({"Slot": 1, "Missing": missing, "Time": format!("2026-12-19T{time}:00Z")});
+        let service = json!({"Spec": {"Name": "db"}, "Failovers": [row(9, "14:00"), row(0, "14:02")]});
+        let found = lines(&service, &[], &[], &Names::new([], &[]), parse("2026-12-19T14:05:00Z").expect("valid"));
+        assert!(found.len() == 3 && found[0].ends_with("1 s before the failure are missing."), "{found:?}");
     }
 
     #[test]

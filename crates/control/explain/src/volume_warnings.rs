@@ -4,11 +4,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use skep_options::ServiceOptions;
 use skep_options::standby::{MAX_AGE, is_requested, span};
 use skep_options::volume::{is_required, recorded_names};
-use skep_options::{ServiceOptions, VOLUME_WAIT};
 use skep_plan::constraint::fits_all;
 use skep_plan::moving::slot_volumes;
+use skep_plan::volume::is_namesake;
 use skep_types::object::{Node, Service};
 use skep_types::volume_record::{MAX_SLOT, slot_numbers};
 
@@ -42,13 +43,12 @@ pub fn volume_warnings(
     let left = held.filter(|(_, record)| own.contains(&record.claim.name) && !record.apart.contains(&service.id));
     let left = left.take(MAX_WARNINGS).map(|(host, record)| {
         let volume = &record.claim.name;
-        let is_shared = || {
-            !service.spec.labels.contains_key(VOLUME_WAIT)
-                && others.iter().any(|(other, names)| names.contains(volume) && is_required(other))
-        };
-        let effect = match is_required(service) || is_shared() {
-            true => format!("{name} waits until the files have moved to another node"),
-            false => format!("{name} starts elsewhere without these files. To return to them, change the constraints again"),
+        let sharing = others.iter().filter(|(_, names)| names.contains(volume)).map(|(other, _)| *other);
+        let is_namesake = is_namesake(service, &Vec::from_iter(sharing), nodes.iter().copied());
+        let effect = if is_required(service) && !is_namesake {
+            format!("{name} waits until the files have moved to another node")
+        } else {
+            format!("{name} starts elsewhere without these files. To return to them, change the constraints again")
         };
         format!("the constraints of {name} exclude {host}, which has the volume {volume}: {effect}")
     });

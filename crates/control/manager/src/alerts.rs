@@ -112,8 +112,8 @@ impl Shared {
         let lost = members.iter().filter(|member| !member.reachable);
         let lost = lost.filter_map(|member| member.peer.node_id.parse().ok());
         // Managers that are still joining have no status, and a full disk has its own alert.
-        let lost =
-            lost.filter(|id| store.node(*id).is_some_and(|node| node.manager.is_some() && !node.description.has_full_disk));
+        let lost = lost
+            .filter(|id| store.node(*id).is_some_and(|node| node.manager.is_some() && node.description.disk().is_writable()));
         notices.extend(lost.map(|id| (id, "cannot be reached by the other managers".to_owned())));
         notices
     }

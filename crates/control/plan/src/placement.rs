@@ -55,7 +55,7 @@ pub(crate) const FEW_NODES: usize = 64;
 type Changed<'a> = Option<&'a BTreeSet<NodeId>>;
 
 /// Ranks a node for a group: recent failures of this revision, tasks of the same service, all tasks. Lower is better. A node that is cut
-/// off has the most failures.
+/// off, or cannot write to its disk, has the most failures.
 type Rank = (u32, u32, u32, NodeId);
 
 /// Schedules the waiting tasks of the planned services, or of all services if resources may have become free.
@@ -229,7 +229,9 @@ struct Ranking {
 
 impl Ranking {
     fn of(draft: &Draft<'_>, group: &Group) -> Self {
-        Self::counting(draft, group, &[TaskState::Failed, TaskState::Rejected])
+        let mut ranking = Self::counting(draft, group, &[TaskState::Failed, TaskState::Rejected]);
+        ranking.failures.extend(draft.tables.nodes_with(NodeTag::Unwritable).map(|node| (node.id, u32::MAX)));
+        ranking
     }
 
     /// Counts the tasks that have ended in one of these states as failures of their nodes.

@@ -69,10 +69,10 @@ pub(crate) fn is_attempt(task: &Task) -> bool {
     !task.status.is_interrupted && ended_on_its_own(task) && !task.is_evicted
 }
 
-/// True if a task has not started on a node whose disk is full. A program that has run may have filled the disk itself.
+/// True if a task has not started on a node whose disk is full or fails. A program that has run may have filled the disk itself.
 fn lacked_space(draft: &Draft<'_>, task: &Task) -> bool {
     task.running_since.is_none()
-        && task.node.and_then(|id| draft.tables.node(id)).is_some_and(|node| node.description.has_full_disk)
+        && task.node.and_then(|id| draft.tables.node(id)).is_some_and(|node| !node.description.disk().is_writable())
 }
 
 /// Tells a task to stop. Only a limit of attempts needs the mark of an eviction.

@@ -5,6 +5,7 @@
 
 mod directory;
 mod ends;
+mod late;
 mod sharing;
 mod step;
 
@@ -20,6 +21,7 @@ use skep_types::spec::{Availability, ServiceSpec};
 use skep_types::standby::{CopyAge, Failover, Standby, StandbyDuty, StandbyOrders, StandbyReport, StandbyStep};
 use skep_types::volume_record::VolumeRecord;
 use skep_types::{MoveId, NodeId, Time, backup};
+use skep_units::text::brief;
 
 use crate::constraint::admits;
 use crate::moving::{desired_task, image_order, in_progress, installed, name, slot_volumes};
@@ -261,7 +263,8 @@ fn choose(store: &Store, service: &Service, slot: u64, primary: NodeId) -> Optio
     let is_suitable = |node: &&Arc<Node>| {
         node.id != primary
             && node.addr.is_some()
-            && !node.description.has_full_disk
+            && node.description.disk().is_writable()
+            && node.has_working_disks(&names)
             && could_run(store, service, node)
             && !holds_any(store, node.id, &names)
             && !names.iter().any(|name| volume::has_unrelated_files(store, node, name))
@@ -274,6 +277,7 @@ fn choose(store: &Store, service: &Service, slot: u64, primary: NodeId) -> Optio
             !is_home,
             ends_quorum(store, node),
             !ties.fit(node),
+            node.description.disk(),
             lack_of_room(store, &ties.users, node).is_some(),
             directory::is_slow(node, &names),
             keeps_backups(&ties, node),
@@ -318,6 +322,8 @@ fn is_obsolete(store: &Store, service: &Service, slots: &BTreeSet<u64>, standby:
     let is_unsuitable = (node.state != NodeState::Ready && now.since(node.state_since) > REPLACE_AFTER)
         || (node.spec.availability == Availability::Drain && !is_returning(node))
         || !admits(&service.spec.task, node)
+        || !node.description.disk().is_writable()
+        || !node.has_working_disks(&standby.volumes)
         || standby.volumes.iter().any(|name| volume::has_unrelated_files(store, node, name));
     let other = || choose(store, service, standby.slot, standby.primary).filter(|other| *other != standby.node);
     let keeps_quorum = |other: NodeId| store.node(other).is_some_and(|other| !ends_quorum(store, other));
@@ -349,7 +355,19 @@ fn begin(store: &Store, service: &Service, slot: u64, now: Time, ids: &mut dyn F
     let node = choose(store, service, slot, primary)?;
     let id = MoveId(ids());
     let step = StandbyStep::Outdated;
-    Some(Standby { id, slot, volumes, primary, node, version: 1, step, since: now, error: None, accepted_age: None })
+    Some(Standby {
+        id,
+        slot,
+        volumes,
+        primary,
+        node,
+        version: 1,
+        step,
+        since: now,
+        error: None,
+        late: None,
+        accepted_age: None,
+    })
 }
 
 /// Ends the standbys of some volumes whose files are replaced. A failover would bring the replaced ones back. Returns true if there were
@@ -374,9 +392,9 @@ fn reported_error(store: &Store, standby: &Standby, facts: &StandbyFacts<'_>) ->
     let error =
         reports.iter().find_map(|(node, report)| Some(format!("{}: {}", name(store, *node), (*report)?.error.as_ref()?)));
     match error {
-        Some(error) => Some(error.chars().take(MAX_ERROR).collect()),
+        Some(error) => Some(brief(&error, MAX_ERROR)),
         None if facts.of_primary.is_none() || facts.of_standby.is_none() => standby.error.clone(),
-        None => None,
+        None => late::is_too_old(standby, facts).then(|| format!("its copy is older than {} ({MAX_AGE})", span(facts.max_age))),
     }
 }
 
@@ -455,7 +473,11 @@ pub fn advance(
                 of_standby: report(old.node),
                 max_age: settings.max_age,
             };
-            let mut standby = Standby { error: reported_error(store, old, &facts), ..old.clone() };
+            if late::needs_more_room(store, service, old, &facts) {
+                continue;
+            }
+            let late = late::age(old, &facts, settings.times.interval);
+            let mut standby = Standby { error: reported_error(store, old, &facts), late, ..old.clone() };
             let verdict = judge_standby(old, &facts);
             let is_given_up =
                 matches!(verdict, StandbyVerdict::End | StandbyVerdict::Enter(StandbyStep::Current | StandbyStep::Outdated));
@@ -514,6 +536,7 @@ pub(crate) fn problem(store: &Store, service: &Service) -> Option<(Option<Time>,
         let node = name(store, standby.node);
         match &standby.error {
             Some(error) => Some(format!("the standby on {node} is not up to date: {error}")),
+            None if let Some(age) = standby.late => Some(format!("the copy on {node} is late: it is over {} old", span(age))),
             None if standby.step == StandbyStep::Outdated && standby.version > 1 => {
                 Some(format!("the standby on {node} is not up to date"))
             }

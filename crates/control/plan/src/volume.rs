@@ -2,7 +2,7 @@
 //!
 //! The record of a volume names its holder and its files ([`records`]). All services that mount it run there ([`ties`]). A name under
 //! which several tasks have their own files has no record: such a task returns to the node of its slot's earlier tasks, its home.
-//! `schedule::home` decides what happens while the node cannot run the task.
+//! `placement::home` decides what happens while the node cannot run the task.
 //!
 //! Two tasks of a slot never use the same volume at the same time, unless the service requests that with `start-first`: many databases
 //! destroy their files in that case.
@@ -33,11 +33,11 @@ pub use locate::{first_disputed, has_files, is_disputed, is_missing};
 pub(crate) use migrations::adopt_stopped;
 pub use records::is_displaced;
 pub use records::record_at;
-pub(crate) use records::{adopt, claim, disputed_by, follow_reports, forget_left, record_found};
+pub(crate) use records::{adopt, claim, disputed_by, follow_reports, forget_left, record_found, separate_namesakes};
 pub(crate) use restored::{absent_nodes, has_newest, is_absent, is_unconfirmed};
 pub use restored::{moved_since_backup, open_choices, open_choices_for_previous, restored_at};
 pub(crate) use returned::follow_return;
-pub use ties::{Ties, User, names, needed_on, tied, users};
+pub use ties::{Ties, User, is_namesake, names, needed_on, tied, users};
 pub(crate) use ties::{is_held, names_of, other_users, slots, wait, with_group};
 
 pub(crate) fn has_volumes(service: &Service) -> bool {

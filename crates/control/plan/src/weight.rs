@@ -66,6 +66,7 @@ fn reported(n: &Node) -> usize {
         + plugins
         + description.entry_error.len()
         + description.failing_services.iter().chain(&description.large_layers).map(|name| name.len() + 8).sum::<usize>()
+        + description.disk_error.len()
         + description.disk_warning.len()
         + description.warning.len()
         + 40 * (description.network.addresses.len() + description.network.routes.len())

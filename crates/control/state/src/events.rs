@@ -105,8 +105,7 @@ fn node(old: &Node, new: &Node, a: &mut Attributes) {
     note(a, "availability", old.spec.availability.as_str(), new.spec.availability.as_str());
     note(a, "role", old.role_name(), new.role_name());
     note(a, "state", old.state.as_str(), new.state.as_str());
-    let disk = |node: &Node| if node.description.has_full_disk { "full" } else { "ok" };
-    note(a, "disk", disk(old), disk(new));
+    note(a, "disk", old.description.disk().as_str(), new.description.disk().as_str());
     let network = |node: &Node| if node.underlay.is_cut_off { "cut-off" } else { "ok" };
     note(a, "network", network(old), network(new));
 }

@@ -31,6 +31,8 @@ pub enum NodeTag {
     Host(skep_types::underlay::HostKey),
     /// Most of its peers do not reach it.
     CutOff,
+    /// Its disk is full, or fails.
+    Unwritable,
     /// It has to renew its certificate.
     Renewing,
     /// Its availability is `drain`.
@@ -51,6 +53,7 @@ impl NodeTag {
             host.wireguard.map(Self::Key),
             host.host_key.map(Self::Host),
             node.underlay.is_cut_off.then_some(Self::CutOff),
+            (!host.disk().is_writable()).then_some(Self::Unwritable),
             node.renew.then_some(Self::Renewing),
             (node.spec.availability == Availability::Drain).then_some(Self::Drained),
             host.has_standbys.then_some(Self::Standbys),

@@ -164,8 +164,8 @@ fn is_significant(change: &Change) -> bool {
     match change {
         // A new node has no name yet. It gets one when it is ready for the first time.
         Change::Node { old: Some(old), new: Some(new), .. } => {
-            (old.state, old.role_name(), old.spec.availability, old.description.has_full_disk)
-                != (new.state, new.role_name(), new.spec.availability, new.description.has_full_disk)
+            (old.state, old.role_name(), old.spec.availability, old.description.disk().as_str())
+                != (new.state, new.role_name(), new.spec.availability, new.description.disk().as_str())
                 || old.underlay.is_cut_off != new.underlay.is_cut_off
         }
         Change::Node { new, .. } => new.is_none(),

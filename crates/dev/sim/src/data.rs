@@ -31,6 +31,8 @@ use user::User;
 const DATABASE: &str = "db";
 /// Its volumes.
 const VOLUMES: [&str; 2] = ["tables", "wal"];
+/// The label of a database that waits for a reboot.
+const REBOOT_WAIT: &str = "2m";
 /// Interval between two rows of a container, and between two heartbeats of a primary.
 const TICK: Duration = skep_task::lease::HEARTBEAT;
 

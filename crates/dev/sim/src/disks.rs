@@ -90,6 +90,10 @@ pub(crate) struct Disk {
     pub(crate) reports: watch::Sender<Option<NodeVolumes>>,
     /// Number of the last empty directory. Each host has its own range.
     births: u64,
+    /// Each access returns an error.
+    pub(crate) is_failing: bool,
+    /// The daemon has noticed that.
+    pub(crate) is_noticed: bool,
     /// The daemon creates volumes without stamps, as version 0.1.0 did.
     pub(crate) is_earlier_release: bool,
 }
@@ -100,8 +104,13 @@ impl Disk {
         self.containers.iter().filter(|(_, container)| container.uses_any(volumes)).map(|(task, container)| (*task, container))
     }
 
+    fn access(&self) -> Result<(), String> {
+        if self.is_failing { Err("Input/output error".to_owned()) } else { Ok(()) }
+    }
+
     /// Copies volumes at one moment.
     fn read(&self, names: &[String]) -> Result<Volumes, String> {
+        self.access()?;
         let read =
             |name: &String| Ok((name.clone(), *self.volumes.get(name).ok_or_else(|| format!("no such volume: {name}"))?));
         names.iter().map(read).collect()

@@ -179,7 +179,19 @@ struct Model {
 fn record(number: u128, primary: usize) -> Standby {
     let (primary, node) = (NodeId(primary as u128), NodeId(1 - primary as u128));
     let (id, step, since) = (MoveId(number), StandbyStep::Outdated, Time(0));
-    Standby { id, slot: 1, volumes: Vec::new(), primary, node, version: 1, step, since, error: None, accepted_age: None }
+    Standby {
+        id,
+        slot: 1,
+        volumes: Vec::new(),
+        primary,
+        node,
+        version: 1,
+        step,
+        since,
+        error: None,
+        late: None,
+        accepted_age: None,
+    }
 }
 
 impl Model {

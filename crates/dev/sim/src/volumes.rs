@@ -25,15 +25,15 @@ pub struct DatabaseOutcome {
     pub downtime: Duration,
 }
 
-/// Simulates a database whose host has no power for `away`. Its service has the default settings. The leader is lost, too, so another
-/// manager decides when the wait ends.
+/// Simulates a database whose host has no power for `away`. `wait` is its label `skep.volume.wait`, if it has one. The leader is lost,
+/// too, so another manager decides when the wait ends.
 ///
 /// # Errors
 /// A description of the operation that failed.
 ///
 /// # Panics
 /// If the runtime cannot be created.
-pub fn database_after_power_loss(seed: u64, away: Duration) -> Result<DatabaseOutcome, String> {
+pub fn database_after_power_loss(seed: u64, away: Duration, wait: Option<&str>) -> Result<DatabaseOutcome, String> {
     simulated(seed, async {
         let size = Size { managers: 3, hosts: 6, ..Size::default() };
         let world = World::new(seed, size, Instant::now());
@@ -44,7 +44,8 @@ pub fn database_after_power_loss(seed: u64, away: Duration) -> Result<DatabaseOu
         task.container.mounts = vec![Mount { source: "pg".into(), target: "/data".into(), ..Mount::default() }];
         task.placement.constraints = vec!["node.role==worker".into()];
         let mode = ServiceMode::Replicated { replicas: 1 };
-        let spec = Box::new(ServiceSpec { name: "db".into(), mode, task, ..ServiceSpec::default() });
+        let labels = wait.into_iter().map(|wait| (skep_options::VOLUME_WAIT.into(), wait.into())).collect();
+        let spec = Box::new(ServiceSpec { name: "db".into(), labels, mode, task, ..ServiceSpec::default() });
         let created = leader.call(ControlRequest::CreateService { spec }).await.map_err(|e| e.message)?;
         let ControlResponse::ServiceCreated { .. } = created else { return Err(format!("unexpected answer: {created:?}")) };
         let home = runs_on(&world).await?;

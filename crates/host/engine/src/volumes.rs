@@ -6,6 +6,7 @@
 //! (`crate::container::plugin_volumes`).
 
 mod directories;
+mod disks;
 mod in_place;
 mod kept;
 mod previews;
@@ -66,6 +67,7 @@ pub struct VolumeStore {
     directories: Mutex<BTreeMap<String, directories::StoredDirectory>>,
     /// Their states at the last check.
     directory_states: Mutex<Vec<directories::DirectoryState>>,
+    disk_errors: Mutex<disks::DiskErrors>,
     /// Held while such a directory or its content changes.
     replacing: Mutex<()>,
     changes: watch::Sender<()>,
@@ -175,6 +177,7 @@ impl VolumeStore {
             starting: Mutex::default(),
             directories: Mutex::new(directories),
             directory_states: Mutex::default(),
+            disk_errors: Mutex::default(),
             replacing: Mutex::default(),
             changes: watch::Sender::new(()),
         })

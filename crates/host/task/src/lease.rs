@@ -190,6 +190,12 @@ impl PrimaryLease {
         is_last.then_some(LastCopy { refused: self.refused, is_released: self.is_released, until })
     }
 
+    /// True if the lease has ended, and the standby refuses another one.
+    #[must_use]
+    pub fn is_refused(&self, now: Duration) -> bool {
+        self.last_copy(now).is_some_and(|last| last.refused.is_some())
+    }
+
     /// True if the containers have had no lease since [`last_copy`](Self::last_copy) returned `last`.
     #[must_use]
     pub fn has_stayed_frozen(&self, last: LastCopy) -> bool {

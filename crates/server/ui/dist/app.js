@@ -1624,6 +1624,7 @@ function nodeProblem(store, node, now, slots) {
 	const age = duration(now - (node.Since ?? now));
 	if (node.State === "ready" || !node.State) {
 		const largest = node.DiskWarning ? ` (${node.DiskWarning})` : "";
+		if (node.DiskError) return `has a failing disk (${node.DiskError})`;
 		if (node.FullDisk) return `has a full disk${largest}`;
 		if (node.Role === "manager" && !node.Reachable) return "cannot be reached by the other managers";
 		return [
@@ -2003,6 +2004,10 @@ function standbyState(standby, nodes, now) {
 	if (closed && !standby.Error) return {
 		kind: "waiting",
 		text: `${on} cannot take over while that node is ${closed}`
+	};
+	if (standby.OlderThan && !standby.Error) return {
+		kind: "failed",
+		text: `${on} is late: its copy is over ${standby.OlderThan} old`
 	};
 	if (standby.State === "current") return standby.Error ? {
 		kind: "failed",
@@ -2920,14 +2925,15 @@ function ofNode(a) {
 		"is cut off from most other nodes",
 		"cut off"
 	];
-	if (a["disk.new"]) return a["disk.new"] === "full" ? [
-		"failed",
-		"its disk is full",
-		"disk full"
-	] : [
+	if (a["disk.new"] === "ok") return [
 		"running",
-		"its disk has space again",
+		a["disk.old"] === "failing" ? "its disk works again" : "its disk has space again",
 		""
+	];
+	if (a["disk.new"]) return [
+		"failed",
+		`its disk is ${a["disk.new"]}`,
+		`disk ${a["disk.new"]}`
 	];
 	const next = a["availability.new"] ?? a["role.new"] ?? "changed";
 	return [

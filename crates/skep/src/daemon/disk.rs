@@ -1,20 +1,24 @@
-//! Watches the disk of the data root, and finds the largest data while there is still time to act.
+//! Watches the disks for errors and free space, and finds the largest data while there is still time to act.
 
 use std::collections::BTreeSet;
+use std::fs::File;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustix::fs::statvfs;
+use rustix::fs::{StatVfsMountFlags, fstatvfs, statvfs};
+use rustix::io::Errno;
 use skep_cli::output::human::unsigned_size;
 use skep_engine::Engine;
+use skep_engine::volumes::VolumeStore;
 use skep_runner::{DiskState, TaskRunner};
 use skep_types::container::{ContainerState, SERVICE_LABEL};
 use skep_types::history::COMPOSE_LABEL;
 use skep_types::host::{MIN_FREE_SPACE, low_space};
 use tokio::time::Instant;
 
-/// Interval for reading the free space.
+/// Interval for reading the free space, and for checking that the disks work.
 const INTERVAL: Duration = Duration::from_secs(5);
 /// Interval for measuring the data on a disk that stays almost full. This reads all directories.
 const MEASURING: Duration = Duration::from_secs(3600);
@@ -78,6 +82,33 @@ fn large_layers(engine: &Engine) -> Vec<String> {
     let large = tasks.filter(|info| is_large(&info.id));
     let services: BTreeSet<String> = large.filter_map(|mut info| info.config.labels.remove(SERVICE_LABEL)).collect();
     services.into_iter().collect()
+}
+
+/// Fails if the file system of a directory has stopped or become read-only, as each does when it cannot write its journal. `writable` are
+/// the paths that have been so: others may be read-only on purpose. The directory is only synced, so an idle disk stays idle.
+fn probe(path: &Path, writable: &mut BTreeSet<PathBuf>) -> io::Result<()> {
+    let mut attempt = || {
+        let dir = File::open(path)?;
+        if !fstatvfs(&dir)?.f_flag.contains(StatVfsMountFlags::RDONLY) {
+            writable.insert(path.to_owned());
+            return dir.sync_all();
+        }
+        if writable.contains(path) { Err(Errno::ROFS.into()) } else { Ok(()) }
+    };
+    // A sync reports each earlier failure of a single write once.
+    match attempt().or_else(|_first| attempt()) {
+        Err(error) if matches!(Errno::from_io_error(&error), Some(Errno::IO | Errno::ROFS | Errno::UCLEAN)) => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// Notices disks that fail, as long as the daemon runs. It does not wait for [`watch`], which can measure for minutes.
+pub(super) async fn watch_errors(volumes: Arc<VolumeStore>) {
+    let mut writable = BTreeSet::new();
+    loop {
+        tokio::task::block_in_place(|| volumes.check_disks(&mut |path| probe(path, &mut writable)));
+        tokio::time::sleep(INTERVAL).await;
+    }
 }
 
 /// Keeps the state of the disk up to date for the managers.

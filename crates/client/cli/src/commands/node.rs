@@ -357,7 +357,7 @@ async fn update(app: &App, matches: &Matches) -> Result<u8, Failure> {
     if matches.text("role") == Some("observer") {
         warn_about_two_managers(client).await;
     }
-    if matches.on("wait") { drain::wait(app, &node).await } else { Ok(0) }
+    if matches.on("wait") { drain::wait(app, &node, policy).await } else { Ok(0) }
 }
 
 /// Rejects the options of a drain in an update that begins none. A script would take its success for an empty node.

@@ -1,16 +1,17 @@
 //! `node update --availability drain --wait`: waits until a drained node has no active tasks, and its standbys have their last changes.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::Value;
-use skep_explain::blocked_standby;
+use skep_explain::{blocked_standby, listed};
 use skep_options::DRAIN;
 use skep_own_api::forecast::Forecast;
 
 use super::show::Screen;
 use crate::app::{App, Failure};
 use crate::client::query;
-use crate::commands::node::volumes::forecast;
+use crate::commands::node::volumes::{Policy, forecast};
 use crate::options::filter;
 use crate::output::warn;
 
@@ -36,8 +37,9 @@ fn drained(tasks: &[Value]) -> String {
 /// Waits until a node can be switched off. Ctrl-C stops the wait, but the node is still drained.
 ///
 /// # Errors
-/// Fails if the daemon cannot be reached, and after Ctrl-C: a script must not go on to switch the node off.
-pub async fn wait(app: &App, node: &Value) -> Result<u8, Failure> {
+/// Fails if the daemon cannot be reached, after Ctrl-C, and if services still need the files of the node: a script must not go on to
+/// switch it off, or to reinstall it.
+pub async fn wait(app: &App, node: &Value, policy: Policy) -> Result<u8, Failure> {
     let client = app.client().await?;
     let path = query("/tasks", &[("filters", &filter("node", &[node["ID"].as_str().unwrap_or_default()]))]);
     let mut screen = Screen::new(false);
@@ -53,8 +55,11 @@ pub async fn wait(app: &App, node: &Value) -> Result<u8, Failure> {
                 0 => {
                     // Only the containers of the swarm socket are hidden without this parameter.
                     screen.rows(&[drained(&client.get_as::<Vec<Value>>(&format!("{path}&all=1")).await?)])?;
-                    warn_about_standbys(node, &forecast);
-                    return Ok(0);
+                    if node["Spec"]["Labels"][DRAIN] == "return" {
+                        return Ok(0);
+                    }
+                    warn_about_standbys(&forecast);
+                    return if policy == Policy::Leave { Ok(0) } else { check_files(node, &forecast) };
                 }
                 count => (format!("draining: {count} standbys get the last changes"), FORECAST_POLL),
             }
@@ -70,15 +75,24 @@ pub async fn wait(app: &App, node: &Value) -> Result<u8, Failure> {
     }
 }
 
-/// Names the standbys that have not taken over, unless the user has announced the return of the node.
-fn warn_about_standbys(node: &Value, forecast: &Forecast) {
-    if node["Spec"]["Labels"][DRAIN] != "return" {
-        for text in forecast.standbys.iter().flatten().filter(|row| row.to.is_some()).filter_map(blocked_standby) {
-            warn(&format!(
-                "WARNING: {text}. Its services wait until you remove that cause, or run skep volume move VOLUME NODE"
-            ));
-        }
+/// Names the standbys that have not taken over.
+fn warn_about_standbys(forecast: &Forecast) {
+    for text in forecast.standbys.iter().flatten().filter(|row| row.to.is_some()).filter_map(blocked_standby) {
+        warn(&format!("WARNING: {text}. Its services wait until you remove that cause, or run skep volume move VOLUME NODE"));
     }
+}
+
+/// Fails if a drained node has the only current files of services.
+fn check_files(node: &Value, forecast: &Forecast) -> Result<u8, Failure> {
+    let needed = forecast.idle.iter().filter(|row| row.needs_files && !row.fails_over);
+    let volumes = Vec::from_iter(needed.flat_map(|row| row.volumes.clone()).collect::<BTreeSet<_>>());
+    let Some(first) = volumes.first() else { return Ok(0) };
+    let host = node["Description"]["Hostname"].as_str().unwrap_or_default();
+    Err(Failure::new(format!(
+        "drain {host}: it still has the current files of {}, and their services wait for it: run skep volume move {first} NODE. \
+         If {host} will return, add --label-add {DRAIN}=return",
+        listed(&volumes)
+    )))
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use skep_state::Store;
 use skep_types::control::{
     ControlResponse, ManagerHealth, NodeTasks, NodeView, ServiceTaskCounts, TaskSelection, TaskSubset, TaskView,
 };
+use skep_types::disk::DiskHealth;
 use skep_types::object::{Network, Node, NodeState, Service, Task, TaskState};
 use skep_types::spec::Role;
 use skep_types::{NodeId, ServiceId, TaskId, Time};
@@ -86,7 +87,13 @@ fn node_tasks(store: &Store, node: NodeId) -> NodeTasks {
 
 /// Returns the problems that a node reports itself.
 fn own_problems(n: &Node) -> Option<String> {
-    let advice = "`skep system df` on it shows what takes the space, and `skep system prune` removes unused data";
+    let advice = match n.description.disk() {
+        DiskHealth::Failing => "drain the node, and repair or replace the disk",
+        _ => {
+            "`skep system df` on it shows what takes the space, and `skep system prune` removes unused data. `skep volume prune \
+              --copies` removes old copies of volumes"
+        }
+    };
     let disk = n.description.disk_state().map(|state| format!("its disk is {state}: {advice}"));
     let all: Vec<&str> =
         disk.iter().chain([&n.description.warning]).map(String::as_str).filter(|text| !text.is_empty()).collect();

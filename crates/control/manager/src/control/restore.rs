@@ -71,7 +71,7 @@ pub(super) fn scheduled(store: &Store, volume: &str, flag: &str) -> Result<(Arc<
 
 /// Chooses the node for the work: the one with the files or else, best first, one on which their users can continue.
 fn default_node(store: &Store, request: &BackupRequest, home: Option<NodeId>, ties: &Ties) -> Result<Arc<Node>, ControlError> {
-    let is_ready = |node: &&Arc<Node>| node.state == NodeState::Ready;
+    let is_ready = |node: &&Arc<Node>| node.state == NodeState::Ready && node.has_working_disks(&ties.volumes);
     if let Some(node) = home.and_then(|id| store.node(id)).filter(is_ready) {
         return Ok(Arc::clone(node));
     }
@@ -79,9 +79,13 @@ fn default_node(store: &Store, request: &BackupRequest, home: Option<NodeId>, ti
     let rank = |node: &&Arc<Node>| {
         let is_unsuitable = |repin| home.is_some_and(|from| restore::unsuitable(store, ties, (from, node.id), repin).is_some());
         let is_full = skep_plan::lack_of_room(store, &ties.users, node).is_some();
-        (is_unsuitable(request.repin), is_unsuitable(true), is_full)
+        (is_unsuitable(request.repin), is_unsuitable(true), is_full, node.description.disk())
     };
-    ranked.filter(is_ready).min_by_key(rank).cloned().ok_or_else(|| refused("no node is ready".to_owned()))
+    ranked
+        .filter(is_ready)
+        .min_by_key(rank)
+        .cloned()
+        .ok_or_else(|| refused("no node is ready, with a disk that works".to_owned()))
 }
 
 /// Returns the node on which the next task would create a volume without a record: that of its other volumes, or else its former one.

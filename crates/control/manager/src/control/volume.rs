@@ -102,6 +102,9 @@ fn check_choice<'a>(
     if !ties.users.is_empty() && !node.accepts_tasks() {
         return Err(refused(format!("{host} accepts no tasks: it must be ready and active")));
     }
+    if !node.has_working_disks(&ties.volumes) {
+        return Err(refused(format!("the disk of {host} fails: choose another node")));
+    }
     // If the present files are out of reach, one user that can continue is better than none.
     let is_reachable = |record: &VolumeRecord| {
         !is_missing(store, record) && store.node(record.holder).is_some_and(|holder| holder.state == NodeState::Ready)

@@ -61,6 +61,7 @@ pub(super) fn limit_description(description: &mut NodeDescription) {
         name.retain(|c| !c.is_control());
     }
     limit_text(&mut description.entry_error);
+    limit_text(&mut description.disk_error);
     limit_text(&mut description.disk_warning);
     limit_text(&mut description.warning);
     for services in [&mut description.failing_services, &mut description.large_layers] {
@@ -174,6 +175,7 @@ mod tests {
             architecture: long(),
             engine_version: long(),
             entry_error: long(),
+            disk_error: long(),
             disk_warning: long(),
             large_layers: many().map(|(name, _)| name).collect(),
             warning: long(),

@@ -99,8 +99,8 @@ fn node_problem(store: &Store, node: &Node, notice: Option<&String>) -> Option<P
         NodeState::Down => (since, "does not answer".to_owned()),
         NodeState::Disconnected => (since, "has left the swarm".to_owned()),
         _ if node.busy => (None, "is overloaded".to_owned()),
-        // A full disk delays changes, and has its own alert.
-        _ if notice.is_none() && !node.description.warning.is_empty() && !node.description.has_full_disk => {
+        // A disk that cannot be written delays changes, and has its own alert.
+        _ if notice.is_none() && !node.description.warning.is_empty() && node.description.disk().is_writable() => {
             let text = format!("node {}: {}", node.name(), node.description.warning);
             return Some(Problem { subject: AlertSubject::Node(node.id), since: None, text, severity: Severity::Warning });
         }
@@ -136,7 +136,7 @@ fn hook_problem(store: &Store, node: &Node) -> Option<Problem> {
 
 fn disk_problem(node: &Node) -> Option<Problem> {
     let text = format!("the disk of node {} is {}", node.name(), node.description.disk_state()?);
-    let severity = if node.description.has_full_disk { Severity::Failure } else { Severity::Warning };
+    let severity = if node.description.disk().is_writable() { Severity::Warning } else { Severity::Failure };
     Some(Problem { subject: AlertSubject::Disk(node.id), since: None, text, severity })
 }
 

@@ -50,7 +50,7 @@ fn of_ties(store: &Store, ties: &Ties, drained: &Node, planned: &mut BTreeMap<No
             from: Some(drained.id),
             move_to,
             follows: false,
-            needs_files: volume::wait(store, &user.service, &volumes).is_none(),
+            needs_files: volume::wait(&user.service, &volumes).is_none(),
             fails_over: drained.state == NodeState::Ready && volumes.iter().all(is_taken_over),
             outcome: ForecastOutcome::Idle(volumes.into_iter().collect()),
         })

@@ -1,8 +1,8 @@
-//! Assigns tasks to the nodes with the files of their volumes. If such a node cannot run its task now, the task waits for it, by
-//! default for two minutes (`skep.volume.wait`). Then it may start on any node, with empty volumes.
+//! Assigns tasks to the nodes with the files of their volumes. If such a node cannot run its task now, the task waits for it without a
+//! limit, and names the [remedies](super::remedy). If its constraints exclude the node, the files follow it.
 //!
-//! A task with required volumes waits without a limit, and names the [remedies](super::remedy). If its constraints exclude the node,
-//! the files follow it. Other tasks start elsewhere at once in that case, as with Docker.
+//! A task whose volumes are not [required](skep_options::volume::wait) starts elsewhere with empty ones instead: after a time, or in
+//! the second case at once, as with Docker.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -73,8 +73,11 @@ impl Destination {
         if names.is_empty() && task.home.is_none() {
             return Self::Any;
         }
-        let usable = |id| store.node(id).filter(|node| node.accepts_tasks() && group.first_failing(store, node).is_none());
-        let wait = || volume::wait(store, service, &names);
+        let can_run = |node: &&Arc<Node>| {
+            node.accepts_tasks() && node.has_working_disks([]) && group.first_failing(store, node).is_none()
+        };
+        let usable = |id| store.node(id).filter(can_run);
+        let wait = || volume::wait(service, &names);
         let forever = |node, cause| Self::Wait { node, until: None, cause };
         let location = volume::locate(store, task, &names);
         // Files that were found have a record by now, so the task would start empty.
@@ -190,6 +193,9 @@ fn follow_files(draft: &mut Draft<'_>, task: Arc<Task>) -> Arc<Task> {
         return task;
     }
     volume::record_found(draft, &task, &names);
+    volume::separate_namesakes(draft, &task);
+    let task = draft.tables.task(task.id).cloned().unwrap_or(task);
+    let names = volume::names_of(&draft.tables, &task);
     // The target of a move does not have the files yet.
     let is_early = task.desired > TaskState::Ready && moving::holds(&draft.tables, &task);
     match volume::locate(&draft.tables, &task, &names) {
@@ -233,7 +239,7 @@ pub(super) fn place(draft: &mut Draft<'_>, group: &Group, tasks: Vec<Arc<Task>>,
                 let reason = reason(&draft.tables, group, &names, node, &cause, until);
                 until.iter().for_each(|until| draft.wake_slot(*until, task.service, task.slot_key()));
                 // Other tasks need only another label.
-                let is_required = |service: &Arc<Service>| volume::wait(&draft.tables, service, &names).is_none();
+                let is_required = |service: &Arc<Service>| volume::wait(service, &names).is_none();
                 let must_stay = draft.tables.service(task.service).is_some_and(is_required)
                     || matches!(cause, Cause::Unclear(..))
                     || moving::binds(&draft.tables, &task)
@@ -279,6 +285,9 @@ fn reason(store: &Store, group: &Group, recorded: &BTreeSet<String>, id: NodeId,
             format!("{name}, which has{volumes} and does not meet its constraints")
         }
         Cause::Unavailable | Cause::Excluded => format!("{name}, which has{volumes} and {}", condition(node)),
+        Cause::Missing(volume) if node.is_some_and(|node| !node.has_working_disks([volume])) => {
+            format!("the files of its volume {volume}, whose disk on {name} fails")
+        }
         Cause::Missing(volume) => match node.and_then(|node| node.directory(volume)) {
             Some(directory) => format!(
                 "the files of its volume {volume}, which are no longer in {} on {name}: its disk may not be mounted",
@@ -330,6 +339,7 @@ fn condition(node: Option<&Arc<Node>>) -> String {
         _ if node.description.is_outdated() => "needs an upgrade".to_owned(),
         _ if node.state != NodeState::Ready => format!("is {}", node.state.as_str()),
         _ if node.busy => "is overloaded".to_owned(),
+        _ if !node.has_working_disks([]) => "has a failing disk".to_owned(),
         Availability::Drain => "is drained".to_owned(),
         Availability::Pause => "is paused".to_owned(),
         Availability::Active => "has no room for it".to_owned(),

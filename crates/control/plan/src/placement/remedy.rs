@@ -72,7 +72,9 @@ pub(crate) fn may_have_files(node: &Node, volumes: &BTreeSet<String>) -> bool {
 
 impl Waiting<'_> {
     fn can_run(&self, node: &Node) -> bool {
-        node.accepts_tasks() && self.group.first_failing(self.store, node).is_none()
+        node.accepts_tasks()
+            && node.has_working_disks(&self.ties.volumes)
+            && self.group.first_failing(self.store, node).is_none()
     }
 
     /// The nodes that could run the task, those that suit all users first.

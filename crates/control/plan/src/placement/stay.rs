@@ -18,7 +18,9 @@ pub(super) fn place(draft: &mut Draft<'_>, group: &Group, mut tasks: Vec<Arc<Tas
     tasks.retain(|task| {
         let store = &draft.tables;
         let Some(node) = task.inherits.and_then(|id| store.node(store.task(id)?.node?)).cloned() else { return true };
-        if avoided.contains_key(&node.id) || !node.accepts_tasks() || group.first_failing(store, &node).is_some() {
+        // A full disk still has the files.
+        let is_avoided = avoided.contains_key(&node.id) || !node.has_working_disks([]);
+        if is_avoided || !node.accepts_tasks() || group.first_failing(store, &node).is_some() {
             return true;
         }
         if draft.takes(task) {

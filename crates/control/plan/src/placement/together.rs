@@ -122,6 +122,7 @@ fn choose(store: &Store, group: &Group, task: &Task) -> Option<Arc<Node>> {
     let ties = FinalTies::of(store, task).unwrap_or_default();
     let suits = |node: &Node| {
         node.accepts_tasks()
+            && node.description.disk().is_writable()
             && group.first_failing(store, node).is_none()
             && ties.others.iter().all(|other| admits(&other.task, node))
     };

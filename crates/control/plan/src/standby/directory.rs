@@ -49,7 +49,9 @@ pub(super) fn home<'a>(store: &'a Store, volumes: &'a [String], primary: NodeId)
 pub(super) fn is_in_use(store: &Store, record: &VolumeRecord) -> bool {
     let name = &record.claim.name;
     let runs = |user: &User| user.tasks(store).any(|task| task.status.state == TaskState::Running);
-    store.node(record.holder).is_some_and(|node| node.directory(name).is_some()) && volume::users(store, name).iter().any(runs)
+    let has_directory =
+        store.node(record.holder).is_some_and(|node| node.directory(name).is_some() && node.has_working_disks([name]));
+    has_directory && volume::users(store, name).iter().any(runs)
 }
 
 /// True if a takeover by a node would have to copy files into a directory on another disk.

@@ -104,7 +104,9 @@ pub(super) fn note_failover(
     transaction: &mut Transaction,
 ) {
     let note = |service: &mut Service, slot: u64| {
-        service.failovers.retain(|old| (old.slot, old.from) != (slot, failover.from));
+        // A planned failover must not hide an earlier loss.
+        let has_only_loss = |old: &Failover| failover.copy.missing.is_zero() && !old.copy.missing.is_zero();
+        service.failovers.retain(|old| (old.slot, old.from) != (slot, failover.from) || has_only_loss(old));
         service.failovers.push(Failover { slot, ..failover.clone() });
         service.failovers.drain(..service.failovers.len().saturating_sub(MAX_FAILOVERS));
     };

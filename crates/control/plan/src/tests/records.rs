@@ -1,5 +1,6 @@
 //! Tests that tasks start only with the newest files of their volumes, whatever happens to their services and nodes.
 
+mod disks;
 mod frozen;
 mod groups;
 mod restored;

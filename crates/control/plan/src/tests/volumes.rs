@@ -8,7 +8,7 @@ fn mount(name: &str) -> Mount {
     Mount { source: name.into(), target: "/data".into(), ..Mount::default() }
 }
 
-/// Creates a service with one task and the volume `pg`.
+/// Creates a service with one task and the volume `pg`. An empty `wait` is the default.
 fn database(nodes: u128, wait: &str) -> Testbed {
     let mut w = Testbed::new(nodes);
     w.service(1, |s| {
@@ -47,7 +47,7 @@ impl Testbed {
 
 #[test]
 fn database_waits_for_its_node_during_a_reboot() {
-    let mut w = database(3, "");
+    let mut w = database(3, "2m");
     let home = w.place();
     w.set_state(home, NodeState::Down);
     assert_eq!(w.place(), 0);
@@ -66,7 +66,7 @@ fn database_waits_for_its_node_during_a_reboot() {
 #[test]
 fn database_waits_for_the_upgrade_of_its_outdated_node() {
     let previous = skep_types::migrations::PREVIOUS.objects;
-    let mut w = database(3, "");
+    let mut w = database(3, "2m");
     let home = w.place();
     w.node(home, |n| {
         n.description.engine_version = "0.1.0".into();
@@ -90,7 +90,7 @@ fn database_waits_for_the_upgrade_of_its_outdated_node() {
 
 #[test]
 fn database_starts_elsewhere_when_its_node_stays_away() {
-    let mut w = database(3, "");
+    let mut w = database(3, "2m");
     let home = w.place();
     let lost = w.now;
     w.set_state(home, NodeState::Down);
@@ -214,7 +214,7 @@ fn volumes_on_servers_do_not_keep_a_task() {
 #[test]
 fn drained_node_gets_its_database_back() {
     for drain in ["at-once", "update", "return"] {
-        let mut w = database(2, "");
+        let mut w = database(2, "2m");
         let home = w.place();
         w.set_availability(home, Availability::Drain, drain);
         assert_eq!((w.place(), w.store.load(NodeId(home)).tasks), (0, 0), "{drain}");
@@ -338,7 +338,7 @@ fn start_first_never_replaces_a_database_by_an_empty_one() {
 
 #[test]
 fn chosen_files_replace_the_present_ones() {
-    let mut w = database(3, "");
+    let mut w = database(3, "2m");
     let now = w.place();
     let other = now % 3 + 1;
     let mut task = (*w.running()[0]).clone();
@@ -358,7 +358,7 @@ fn chosen_files_replace_the_present_ones() {
 fn drain_names_the_volumes_of_slots_without_a_task() {
     use skep_types::forecast::ForecastOutcome;
 
-    for (wait, needs_files) in [("", false), ("forever", true)] {
+    for (wait, needs_files) in [("2m", false), ("", true)] {
         let mut w = database(4, wait);
         let home = w.place();
         let idle = |w: &Testbed| {

@@ -18,7 +18,8 @@ use skep_types::{NodeId, ServiceId, TaskId, Time};
 
 use super::locate::{Location, expected, generation, is_disputed, is_missing, locate};
 use super::migrations::adopt_choice;
-use super::ties::{names_of, other_users};
+use super::ties::{is_namesake, names, names_of, other_users};
+use crate::constraint::{admits, preselect};
 use crate::draft::Draft;
 use crate::moving;
 
@@ -56,6 +57,27 @@ fn set_apart(draft: &mut Draft<'_>, record: &VolumeRecord, service: ServiceId, i
         let others = record.apart.iter().filter(|id| **id != service && draft.tables.service(**id).is_some());
         let apart = others.copied().chain(is_apart.then_some(service)).collect();
         put(draft, VolumeRecord { apart, ..record.clone() });
+    }
+}
+
+/// Gives the service of a task its own files under the names that it [only has in common](is_namesake) with other services.
+pub(crate) fn separate_namesakes(draft: &mut Draft<'_>, task: &Task) {
+    let Some(service) = draft.tables.service(task.service).filter(|service| service.volume_nodes.is_empty()).cloned() else {
+        return;
+    };
+    for name in names(&draft.tables, &service, task.slot) {
+        let store = &draft.tables;
+        let is_excluded =
+            |record: &&VolumeRecord| store.node(record.holder).is_some_and(|holder| !admits(&service.spec.task, holder));
+        let Some(record) = store.volume(&name).filter(is_excluded).cloned() else { continue };
+        let has_used = store.tasks_of_service(service.id).any(|task| task.claims().iter().any(|claim| claim.name == name));
+        let users = other_users(store, &name, Some(service.id));
+        let others: Vec<&Service> = users.iter().map(|user| &*user.service).collect();
+        if !has_used && is_namesake(&service, &others, preselect(store, &service.spec.task).map(|node| &**node)) {
+            set_apart(draft, &record, service.id, true);
+            // Its home was the holder.
+            draft.edit(task.id, |task| task.home = None);
+        }
     }
 }
 
@@ -103,6 +125,9 @@ pub(crate) fn claim(draft: &mut Draft<'_>, task: &Task, node: &Node) -> Option<B
             } else {
                 claims.extend(put(draft, record_at(&draft.tables, &name, node.id, draft.now)));
             }
+        } else if task.home.is_none() && record.apart.contains(&service.id) {
+            // The first task of a namesake. Its user may have expected the recorded files.
+            loss = Some(left(&name, record.holder));
         }
     }
     (!claims.is_empty() || loss.is_some()).then(|| Box::new(TaskVolumes { claims, remedies: Vec::new(), loss }))

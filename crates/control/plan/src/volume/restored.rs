@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use skep_options::VOLUME_WAIT;
-use skep_options::volume::is_required;
+use skep_options::volume::requests_protection;
 use skep_state::{Op, Store, Transaction, VolumeChanges};
 use skep_types::object::{Cluster, Node, NodeState, Service, Task};
 use skep_types::stamp::{ClaimedFiles, NodeVolume, Stamp};
@@ -40,7 +40,7 @@ pub fn open_choices_for_previous(store: &Store, now: Time) -> Transaction {
     let mut records: Vec<VolumeRecord> =
         store.volumes().filter(|record| waiting_users(store, &record.claim.name).next().is_some()).cloned().collect();
     let users = records.iter().flat_map(|record| waiting_users(store, &record.claim.name));
-    let impatient = users.filter(|service| !is_required(service)).map(|service| service.id).collect();
+    let impatient = users.filter(|service| !requests_protection(&service.spec.labels)).map(|service| service.id).collect();
     for claim in records.iter_mut().map(|record| &mut record.claim) {
         claim.generation += UNREACHED_GENERATIONS;
         claim.files =

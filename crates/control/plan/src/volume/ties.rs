@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use skep_options::volume::{is_required, recorded_names};
-use skep_options::{VOLUME_WAIT, main_service, shares_volumes, volume_wait};
+use skep_options::volume::{is_required, recorded_names, requests_protection};
+use skep_options::{VOLUME_WAIT, main_service, shares_volumes};
 use skep_state::Store;
 use skep_types::object::{Node, Service, SlotKey, Task};
 use skep_types::spec::ContainerSpec;
@@ -147,20 +147,31 @@ pub(crate) fn is_held(store: &Store, volume: &str, node: NodeId) -> bool {
     store.volume(volume).is_some_and(|record| record.holder == node)
 }
 
-/// Returns how long a task with these volumes waits for their holder. `None` means without limit. Without a label of its own, a service
-/// shares the protection of the other users: a dump job must not run with an empty database.
-pub(crate) fn wait(store: &Store, service: &Service, volumes: &BTreeSet<String>) -> Option<Duration> {
-    let own = volume_wait(&service.spec.labels)?;
-    let is_shared = |name: &String| other_users(store, name, Some(service.id)).iter().any(|user| is_required(&user.service));
-    (service.spec.labels.contains_key(VOLUME_WAIT) || !volumes.iter().any(is_shared)).then_some(own)
+/// Returns how long a task with these volumes waits for their holder. `None` means without limit. The volumes may be those of its group.
+pub(crate) fn wait(service: &Service, volumes: &BTreeSet<String>) -> Option<Duration> {
+    let own = skep_options::volume::wait(service)?;
+    (service.spec.labels.contains_key(VOLUME_WAIT) || volumes.is_empty()).then_some(own)
+}
+
+/// True if a new service has only the name of a volume in common with its `others` users, as the members of a database cluster that are
+/// bound to different nodes: none of `nodes` suits all of them, and none has requested a protection. After an update, the files may be its own.
+pub fn is_namesake<'a>(service: &Service, others: &[&Service], mut nodes: impl Iterator<Item = &'a Node>) -> bool {
+    let users = || others.iter().copied().chain([service]);
+    service.revision == 1
+        && !others.is_empty()
+        && !users().any(|user| requests_protection(&user.spec.labels))
+        && !nodes.any(|node| users().all(|user| fits_all(&user.spec.task.placement.constraints, node)))
 }
 
 /// Returns the volumes of a node for which a service would wait, each with the name of one. It need not have a task at present.
 /// Those without a service have the current files of a directory on another node.
 #[must_use]
 pub fn needed_on(store: &Store, node: NodeId) -> BTreeMap<String, Option<String>> {
-    let intact =
-        store.node(node).into_iter().flat_map(|node| node.volumes.keys()).filter(|name| super::has_intact(store, name));
+    // The files on a disk that fails may still be readable.
+    let is_needed = |name: &&String| {
+        super::has_intact(store, name) || store.node(node).is_some_and(|node| !node.has_working_disks([*name]))
+    };
+    let intact = store.node(node).into_iter().flat_map(|node| node.volumes.keys()).filter(is_needed);
     let with_user = |name: &String| {
         let user = users(store, name).into_iter().find(|user| is_required(&user.service) && !user.service.is_hidden());
         let is_directory = store.nodes_with_volume(name).any(|(node, _)| node.directory(name).is_some());

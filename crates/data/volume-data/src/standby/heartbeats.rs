@@ -25,7 +25,7 @@ pub(super) async fn send(standbys: Arc<Standbys>) {
         let primaries = standbys.primaries();
         let has_any = !primaries.is_empty();
         let mut by_peer = BTreeMap::new();
-        for primary in primaries.into_iter().filter(|primary| !primary.has_ended()) {
+        for primary in primaries.into_iter().filter(|primary| !primary.has_ended() && !primary.lacks_last_copy()) {
             if let Ok((peer, link)) = primary.peer() {
                 by_peer.entry(peer).or_insert((link, Vec::new())).1.push(primary);
             }

@@ -35,6 +35,7 @@ struct State {
     /// Time of the complete copy.
     time: Option<Time>,
     size: Option<u64>,
+    lacks_space: bool,
     installation: Installation,
     error: Option<String>,
     /// The image of the task, and the time of the last attempt to get it.
@@ -61,8 +62,17 @@ impl Keeper {
         let dir = around.engine.volumes.standby_dir(standby.id);
         let lease = StandbyLease::new(standby.step, standby.version, around.engine.uptime());
         let (time, installation) = (copy::time(&dir), Installation::Waiting);
-        let state =
-            Mutex::new(State { stored, lease, time, size: None, installation, error: None, image: None, has_ended: false });
+        let state = Mutex::new(State {
+            stored,
+            lease,
+            time,
+            size: None,
+            lacks_space: false,
+            installation,
+            error: None,
+            image: None,
+            has_ended: false,
+        });
         let copies = Mutex::new(VolumeCopies::open(dir, &standby.volumes));
         let turn = watch::Sender::new(());
         Arc::new(Self { around, id: standby.id, primary: standby.primary, volumes: standby.volumes, state, copies, turn })
@@ -135,6 +145,7 @@ impl Keeper {
             copy,
             unheard: state.lease.unheard(now),
             frozen: Vec::new(),
+            lacks_space: state.lacks_space,
             error: state.error.clone().or(unrelated),
         }
     }
@@ -270,6 +281,7 @@ impl Keeper {
             let free = (keeper.around.free)(&keeper.around.engine.config().data_root);
             let mut input = BufReader::new(PieceReader::new(pieces));
             let digest = free.and_then(|free| copies.receive(&volume, &mut input, free.saturating_sub(RESERVE)));
+            lock(&keeper.state).lacks_space = digest.as_ref().is_err_and(|e| e.kind() == io::ErrorKind::StorageFull);
             digest.map_err(|e| {
                 let reason = reason_of(&e);
                 keeper.failure(&format!("receive volume {volume}"), e).because(reason)

@@ -136,6 +136,7 @@ impl Primary {
             request,
             copy: None,
             unheard: None,
+            lacks_space: false,
             frozen: if state.lease.has_expired(self.now()) { self.volumes.clone() } else { Vec::new() },
             error: state.errors.iter().flatten().next().cloned(),
         }
@@ -158,6 +159,13 @@ impl Primary {
 
     pub(super) fn has_ended(&self) -> bool {
         lock(&self.state).has_ended
+    }
+
+    /// True if the standby waits for a last copy that the disk cannot give. It stops waiting when the heartbeats end.
+    pub(super) fn lacks_last_copy(&self) -> bool {
+        let has_failed = self.volumes.iter().any(|name| self.around.engine.volumes.disk_error(name).is_some());
+        let state = lock(&self.state);
+        has_failed && state.errors[1].is_some() && state.lease.is_refused(self.now())
     }
 
     pub(super) fn is_released(&self) -> bool {

@@ -6,6 +6,7 @@ mod guards;
 mod host;
 mod processes;
 mod reports;
+mod standby;
 mod streams;
 
 use skep_e2e::testbed::Testbed;

@@ -13,8 +13,8 @@ pub enum Database {
     Plain,
     /// By a release without stamps. All hosts are upgraded before the first action.
     OfEarlierRelease,
-    /// With `skep.volume.wait=forever`.
-    WaitsForever,
+    /// With `skep.volume.wait=2m`.
+    WaitsForReboot,
     /// With scheduled backups.
     BackedUp,
     /// With scheduled backups, and a label that accepts an empty start after a minute.
@@ -64,6 +64,8 @@ pub enum Outage {
     PowerLoss,
     /// The host loses its power and all its volumes.
     LoseVolumes,
+    /// The disk with the volumes returns errors, while the daemon keeps running.
+    FailDisk,
     /// The host reaches no other one.
     Cut,
     /// The host reaches only the standby.
@@ -169,7 +171,7 @@ fn action(rng: &mut Rng) -> Action {
     let other = Other(rng.below(4));
     let any = pick(rng, &[Holder, Holder, Holder, Holder, Standby, Former, Leader, other]);
     let elsewhere = pick(rng, &[Standby, Former, other]);
-    // Nodes are down after 3 s, leases end after 5 s, and tasks wait for 2 minutes by default.
+    // Nodes are down after 3 s, leases end after 5 s, and some tasks wait for 2 minutes.
     let seconds = pick(rng, &[1, 4, 4, 8, 8, 20, 20, 45, 200]);
     match rng.below(48) {
         0 | 1 => Action::Update,
@@ -198,7 +200,7 @@ fn action(rng: &mut Rng) -> Action {
         32 => Action::Idle,
         33..=36 => Action::Lose(any, pick(rng, &[StopDaemon, Reboot]), seconds),
         37..=42 => {
-            let all = [KillDaemon, PowerLoss, PowerLoss, PowerLoss, LoseVolumes, Cut, Cut, CutExceptStandby, CutFromStandby];
+            let all = [KillDaemon, PowerLoss, PowerLoss, FailDisk, LoseVolumes, Cut, Cut, CutExceptStandby, CutFromStandby];
             Action::Lose(any, pick(rng, &all), seconds)
         }
         43 => Action::ScaleUp,
@@ -214,7 +216,7 @@ pub fn generate(seed: u64) -> (Setup, Vec<Step>) {
     use Database::*;
     let rng = &mut Rng::new(seed ^ 0xda7a);
     let (managers, hosts) = pick(rng, &[(1, 3), (1, 4), (3, 3), (3, 4), (3, 5)]);
-    let all = [Plain, OfEarlierRelease, WaitsForever, BackedUp, BackedUpWithShortWait, WithStandby, WithStandby, InDirectory];
+    let all = [Plain, OfEarlierRelease, WaitsForReboot, BackedUp, BackedUpWithShortWait, WithStandby, WithStandby, InDirectory];
     let setup = Setup { managers, hosts, database: pick(rng, &all) };
     let mut is_stopped = false;
     let step = |number| {

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use skep_options::{VOLUME_WAIT, backup, standby};
+use skep_options::VOLUME_WAIT;
 use skep_plan::constraint::fits_all;
 use skep_state::Store;
 use skep_types::object::NodeState;
@@ -12,12 +12,12 @@ use skep_types::spec::{Availability, Labels, ServiceSpec, UpdateOrder};
 use skep_types::standby::Failover;
 use skep_types::{MoveId, OriginId, ServiceId, TaskId, Time};
 
-use super::{DATABASE, TICK, VOLUMES};
+use super::{DATABASE, REBOOT_WAIT, TICK, VOLUMES};
 use crate::check::Invariant;
 use crate::disks::{AllDisks, Container, Files};
 use crate::world::World;
 
-/// An outage of this length may outlast the default wait of two minutes.
+/// An outage of this length may outlast [`REBOOT_WAIT`].
 const LONG: Duration = Duration::from_secs(100);
 /// Time after an outage in which the managers may still act on it.
 const AFTERMATH: Duration = Duration::from_secs(30);
@@ -99,10 +99,7 @@ pub(super) struct Ledger {
 
 /// True if the labels of a service promise that its tasks never start with other files.
 pub(super) fn protects(labels: &Labels) -> bool {
-    match labels.get(VOLUME_WAIT) {
-        Some(wait) => wait == "forever",
-        None => standby::is_requested(labels) || backup::first_label(labels).is_some(),
-    }
+    labels.get(VOLUME_WAIT).is_none_or(|wait| wait == "forever")
 }
 
 impl Ledger {
@@ -133,18 +130,18 @@ impl Ledger {
         if !spec.is_some_and(|spec| protects(&spec.labels)) {
             self.unprotected_at = now;
         }
-        let has_own_wait = spec.is_some_and(|spec| spec.labels.contains_key(VOLUME_WAIT));
+        let has_short_wait = spec.and_then(|spec| spec.labels.get(VOLUME_WAIT)).is_some_and(|wait| wait != REBOOT_WAIT);
         for (name, newest) in &self.newest {
             let node = world.hosts[newest.host].node().and_then(|node| store.node(node));
             let is_suitable = node.is_some_and(|node| {
                 // The managers may be the ones that are cut off.
-                let is_down = node.state != NodeState::Ready && (has_own_wait || now.since(node.state_since) >= LONG);
+                let is_down = node.state != NodeState::Ready && (has_short_wait || now.since(node.state_since) >= LONG);
                 !is_down
                     && node.spec.availability == Availability::Active
                     && spec.is_none_or(|spec| fits_all(&spec.task.placement.constraints, node))
             });
             let is_away = self.outages.get(&newest.host).is_some_and(|(start, end)| {
-                end.after(AFTERMATH) > now && (has_own_wait || now.min(*end).since(*start) >= LONG)
+                end.after(AFTERMATH) > now && (has_short_wait || now.min(*end).since(*start) >= LONG)
             });
             let has_files = world.disks.lock().hosts[newest.host].volumes.get(*name).is_some_and(|v| v.files == newest.files);
             // While no service ties the volumes, `volume use` can choose another node for one of them.
@@ -328,7 +325,7 @@ impl Ledger {
     /// Lets all containers write that are not frozen.
     pub(super) fn tick(&mut self, all: &mut AllDisks, now: Time) -> Result<(), Finding> {
         let mut writes = Vec::new();
-        for (host, disk) in all.hosts.iter().enumerate() {
+        for (host, disk) in all.hosts.iter().enumerate().filter(|(_, disk)| !disk.is_failing) {
             for (task, container) in disk.containers.iter().filter(|(_, container)| !container.is_frozen(now)) {
                 let names = VOLUMES.into_iter().filter(|name| container.volumes.iter().any(|used| used == name));
                 writes.extend(names.map(|name| ((host, *task), name)));

@@ -15,6 +15,8 @@ use crate::schedule::Event;
 const REJOIN: Duration = Duration::from_secs(10);
 /// Further time for the last host after a power failure. The managers take it for lost meanwhile.
 const SLOW_BOOT: Duration = Duration::from_secs(8);
+/// Max time until a daemon notices that its disk fails.
+const PROBE: Duration = Duration::from_secs(5);
 /// Max attempts to join, one each second. The swarm may have no leader for some minutes.
 const JOIN_ATTEMPTS: usize = 600;
 
@@ -47,6 +49,9 @@ impl Scene {
             _ => None,
         };
         self.ledger().note_outage(host, (now, now.after(time)), stop.is_some());
+        if outage == Outage::FailDisk {
+            return self.fail_disk(host, time);
+        }
         let is_cut = |other: &usize| match outage {
             Outage::Cut => true,
             Outage::CutExceptStandby => *other != standby,
@@ -64,7 +69,7 @@ impl Scene {
         let (begin, end) = match outage {
             Outage::StopDaemon | Outage::KillDaemon => (vec![Event::Kill(host)], vec![Event::Start(host)]),
             Outage::Reboot | Outage::PowerLoss | Outage::LoseVolumes => (vec![Event::PowerOff(host)], vec![Event::Start(host)]),
-            Outage::Cut | Outage::CutExceptStandby | Outage::CutFromStandby => (cut(true), cut(false)),
+            Outage::Cut | Outage::CutExceptStandby | Outage::CutFromStandby | Outage::FailDisk => (cut(true), cut(false)),
         };
         if let Some(stop) = stop {
             world.check.healthy.note(&Event::Kill(host), world.hosts.len());
@@ -78,6 +83,24 @@ impl Scene {
         tokio::spawn(async move {
             tokio::time::sleep(time).await;
             end.iter().for_each(|event| apply_event(&world, event));
+        });
+    }
+
+    /// Lets the disk of a host fail for a while. Its daemon notices that a little later.
+    fn fail_disk(&self, host: usize, time: Duration) {
+        let world = self.world.clone();
+        let set = move |is_failing, is_noticed| {
+            world.hosts[host].executor.with_disk(|disk| {
+                (disk.is_failing, disk.is_noticed) = (is_failing, is_noticed);
+                disk.announce();
+            });
+        };
+        set(true, false);
+        tokio::spawn(async move {
+            tokio::time::sleep(time.min(PROBE)).await;
+            set(true, time > PROBE);
+            tokio::time::sleep(time.saturating_sub(PROBE)).await;
+            set(false, false);
         });
     }
 

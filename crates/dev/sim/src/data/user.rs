@@ -13,7 +13,7 @@ use skep_types::spec::*;
 use skep_types::stored_backup::Reading;
 
 use super::ledger::protects;
-use super::{Action, DATABASE, Database, Scene, TICK, Target, VOLUMES};
+use super::{Action, DATABASE, Database, REBOOT_WAIT, Scene, TICK, Target, VOLUMES};
 use crate::executor::SHORT_JOB;
 use crate::rng::Rng;
 
@@ -76,7 +76,7 @@ impl User {
         set_standby(&mut file.labels, matches!(database, Database::WithStandby | Database::InDirectory));
         set_backups(&mut file.labels, matches!(database, Database::BackedUp | Database::BackedUpWithShortWait));
         let label = match database {
-            Database::WaitsForever => Some((VOLUME_WAIT, "forever")),
+            Database::WaitsForReboot => Some((VOLUME_WAIT, REBOOT_WAIT)),
             Database::BackedUpWithShortWait => Some((VOLUME_WAIT, "1m")),
             _ => None,
         };

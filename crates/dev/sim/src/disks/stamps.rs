@@ -86,6 +86,7 @@ impl Disk {
             files: volume.map(Volume::stamped),
             is_empty: volume.is_some_and(|volume| volume.stamp.generation == 0 && volume.files.last.is_none()),
             has_options: false,
+            has_failed: volume.is_some() && self.is_noticed,
             discarded: self.discarded.get(name).copied(),
         }
     }

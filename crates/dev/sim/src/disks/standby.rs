@@ -121,6 +121,7 @@ impl Disk {
 
     /// Uses the copy of a standby as the volumes. Returns them.
     fn take_over(&mut self, id: MoveId) -> Result<Volumes, String> {
+        self.access()?;
         let stored = &self.duties[&id];
         if let Some((_, user)) = self.users(&stored.duty.standby.volumes).next() {
             return Err(format!("the container {} uses a volume of the same name: stop it", user.name));
@@ -138,6 +139,7 @@ impl Disk {
             request: primary.lease.request(true, clock),
             copy: None,
             unheard: None,
+            lacks_space: false,
             frozen: if primary.lease.has_expired(clock) { self.duties[id].duty.standby.volumes.clone() } else { Vec::new() },
             error: primary.error.clone(),
         });
@@ -153,6 +155,7 @@ impl Disk {
                 copy,
                 unheard: keeper.lease.unheard(clock),
                 frozen: Vec::new(),
+                lacks_space: false,
                 error: keeper.error.clone(),
             }
         });
@@ -198,7 +201,11 @@ fn contact(world: &World, all: &mut AllDisks, host: usize, id: MoveId) -> Option
     let files = all.hosts[host].read(&duty.standby.volumes);
     let other = world.host_of(duty.standby.node).filter(|other| world.can_talk(host, *other))?;
     let [own, other] = all.hosts.get_disjoint_mut([host, other]).ok()?;
+    let files = files.and_then(|files| other.access().map(|()| files));
     let primary = own.memory.standbys.primaries.get_mut(&id)?;
+    if own.is_noticed && primary.error.is_some() && primary.lease.is_refused(clock) {
+        return None;
+    }
     let keeper = other.memory.standbys.keepers.get_mut(&id)?;
     let released = primary.lease.is_released().then(|| keeper.lease.release(clock));
     if released.is_none() {

@@ -87,7 +87,8 @@ impl Lies<'_> {
         let mut volumes = NodeVolumes { has_more: self.rng.chance(100), ..NodeVolumes::default() };
         for name in self.store.volumes().map(|record| &record.claim.name) {
             let (files, discarded) = (self.files(name), self.files(name));
-            let volume = NodeVolume { files, discarded, is_empty: self.rng.chance(200), has_options: self.rng.chance(200) };
+            let (is_empty, has_options, has_failed) = (self.rng.chance(200), self.rng.chance(200), self.rng.chance(100));
+            let volume = NodeVolume { files, discarded, is_empty, has_options, has_failed };
             volumes.by_name.insert(name.clone(), volume);
         }
         volumes
@@ -240,6 +241,7 @@ impl Lies<'_> {
         for (id, version) in standbys.chain([(MoveId(7), 0)]) {
             report.standbys.push(StandbyReport {
                 unheard: None,
+                lacks_space: self.rng.chance(100),
                 frozen: store.volumes().map(|record| record.claim.name.clone()).collect(),
                 id,
                 version: self.one(&[version, version, u64::MAX]),

@@ -78,6 +78,7 @@ impl TaskEngine for LocalObjects {
             architecture: facts.architecture,
             nano_cpus: facts.cpus * 1_000_000_000,
             memory: facts.memory,
+            disk_error: self.0.volumes.root_error().unwrap_or_default(),
             has_firewall_fault: firewall_fault.is_some(),
             blocks_containers: firewall_fault.as_ref().is_some_and(|fault| fault.blocks_containers),
             warning: self.0.damage().into_iter().chain(firewall_fault.map(|fault| fault.text)).collect::<Vec<_>>().join("; "),

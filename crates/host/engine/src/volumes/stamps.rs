@@ -82,6 +82,7 @@ impl VolumeStore {
             files,
             is_empty: info.is_some_and(|info| is_unrecorded && info.is_plain() && is_empty(info)),
             has_options: info.is_some_and(|info| !info.is_plain()),
+            has_failed: info.is_some_and(VolumeInfo::is_plain) && self.disk_error(name).is_some(),
             discarded: if is_lost { None } else { discarded },
         }
     }
@@ -120,6 +121,7 @@ impl VolumeStore {
         let volume = self.describe(name, self.get(name).ok().as_ref());
         let refusal = |cause: &str| format!("use volume {name}: {cause}: skep why names the next step");
         let text = match (claim.admit(&volume), self.directory_problem(name)) {
+            _ if volume.has_failed => refusal(&format!("its disk fails ({})", self.disk_error(name).unwrap_or_default())),
             // The entry of earlier files says nothing about a directory whose files are still being exchanged.
             (Admission::Discarded | Admission::Refused, Some(problem)) => problem,
             (Admission::Refused, None) if volume.files.is_some() => refusal("this node has other files under its name"),

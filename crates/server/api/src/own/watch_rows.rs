@@ -123,6 +123,8 @@ struct NodeRow<'a> {
     #[serde(skip_serializing_if = "is_default")]
     full_disk: bool,
     #[serde(skip_serializing_if = "is_default")]
+    disk_error: &'a str,
+    #[serde(skip_serializing_if = "is_default")]
     disk_warning: &'a str,
     #[serde(skip_serializing_if = "is_default")]
     warning: &'a str,
@@ -259,6 +261,7 @@ fn node<'a>(node: &'a Node, managers: &ManagerGroup) -> NodeRow<'a> {
         since: Seconds(since),
         message: &node.message,
         full_disk: description.has_full_disk,
+        disk_error: &description.disk_error,
         disk_warning: &description.disk_warning,
         warning: &description.warning,
         cut_off: node.underlay.is_cut_off,

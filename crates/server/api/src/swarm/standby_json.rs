@@ -4,6 +4,7 @@ use std::borrow::Borrow;
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
+use skep_options::standby::span;
 use skep_options::volume::recorded_names;
 use skep_types::Time;
 use skep_types::control::{ControlRequest, NodeView};
@@ -101,6 +102,7 @@ pub(crate) fn standby(standby: &Standby) -> Value {
     json!({
         "Slot": standby.slot, "Volumes": standby.volumes, "Primary": standby.primary, "Node": standby.node,
         "State": standby.step.as_str(), "Since": standby.since.rfc3339(), "Error": standby.error,
+        "OlderThan": standby.late.map(span),
     })
 }
 

@@ -176,6 +176,7 @@ test("warnings of a node are problems, and a full disk explains an unreachable m
   assert.equal(text({}), undefined);
   assert.equal(text({ DiskWarning: "images: 9GB", Warning: "late" }), "has an almost full disk (images: 9GB); reports: late");
   assert.equal(text({ Role: "manager", FullDisk: true }), "has a full disk");
+  assert.equal(text({ DiskError: "/data: I/O error" }), "has a failing disk (/data: I/O error)");
 });
 
 test("a task that cannot be placed waits since its creation, not since the latest attempt", () => {

@@ -320,6 +320,7 @@ test("events of the timeline become sentences, and deploys are marked", () => {
   assert.equal(words("task", "fail", { name: `job.${"n".repeat(25)}`, node: "w1", error: "full" }), "failed|job failed on w1: full|");
   assert.equal(words("node", "update", { "state.new": "down" }), "lost|is down|down");
   assert.equal(words("node", "update", { "disk.new": "full" }), "failed|its disk is full|disk full");
+  assert.equal(words("node", "update", { "disk.new": "failing" }), "failed|its disk is failing|disk failing");
   assert.equal(happening(event("service", "create", {})).time, 5);
   const failure = event("task", "fail", { service: "web2", node: "w1" });
   assert.deepEqual([concerns(failure, "service", "a", "web"), concerns(failure, "node", "b", "w1"), concerns(event("service", "create", {}), "service", "a", "web")], [false, true, true]);

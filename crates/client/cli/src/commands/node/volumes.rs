@@ -18,7 +18,7 @@ use crate::response::optional;
 use crate::terminal::confirm;
 
 /// Flag of all commands that drain nodes.
-pub const VOLUMES: &str = "--volumes string What to do if services would start elsewhere without the files of their volumes (ask, leave, move, refuse) (default ask)";
+pub const VOLUMES: &str = "--volumes string What to do if services have the files of their volumes on the node (ask, leave, move, refuse) (default ask)";
 
 /// Value of the flag.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -171,20 +171,20 @@ pub async fn may_drain(app: &App, policy: Policy, nodes: &[&Value], will_return:
             offer::run(app, services, nodes, policy == Policy::Move, &mut moved).await?;
         }
     }
+    let mut warnings = Vec::new();
     if let Some(volume) = first_volume(&waiting) {
         let services = list(&waiting, "stop and wait, because their volumes are on");
-        warn(&format!("{services}To run them elsewhere: skep volume move {volume} NODE"));
+        warnings.push(format!("{services}To run them elsewhere: skep volume move {volume} NODE"));
     }
-    if left.is_empty() {
-        return Ok(true);
-    }
-    let warning = describe(&left) + &advice(&left);
+    warnings.extend((!left.is_empty()).then(|| describe(&left) + &advice(&left)));
+    let warning = warnings.join("\n");
     match policy {
+        _ if warnings.is_empty() => Ok(true),
         Policy::Refuse => Err(Failure::new(format!("{warning}\nNothing was changed, because of --volumes refuse"))),
         Policy::Move => {
             Err(Failure::new(format!("{warning}\nThe managers found no node for these volumes, so nothing was drained")))
         }
-        _ if can_ask => confirm(false, &warning),
+        _ if can_ask && !left.is_empty() => confirm(false, &warning),
         _ => {
             warn(&warning);
             Ok(true)

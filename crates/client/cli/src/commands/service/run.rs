@@ -89,7 +89,11 @@ fn job(service: &Value, slot: u64, node: Option<&str>) -> Result<Value, Failure>
         settings.retain(|key, _| !["PostStart", "PreStop"].contains(&key.as_str()));
     }
     let copied = LABELS.into_iter().map(|key| (key, key)).chain([(NAMESPACE, RUN_STACK_LABEL)]);
-    let labels: Value = copied.filter_map(|(from, to)| Some((to, spec["Labels"].get(from)?.clone()))).collect();
+    let mut labels: Value = copied.filter_map(|(from, to)| Some((to, spec["Labels"].get(from)?.clone()))).collect();
+    if !skep_explain::has_own_volume(spec) && !skep_explain::local_volumes(&task).is_empty() {
+        // Each node has its own files under these names, so the job must neither wait for those of an earlier one, nor fetch them.
+        labels[VOLUME_WAIT] = json!("0");
+    }
     // A name has at most 63 characters.
     let name = format!("{:.50}-run-{:08x}", text(&spec["Name"]), RandomState::new().hash_one(slot) >> 32);
     let mode = json!({"ReplicatedJob": {"MaxConcurrent": 1, "TotalCompletions": 1}});
@@ -194,5 +198,14 @@ mod tests {
         let labels = json!({"skep.userns": "auto", "skep.expires": "2030-01-01T00:00:00Z", "skep.host": "a.test"});
         let made = job(&json!({"Spec": {"Name": "web", "Labels": labels}}), 1, None).map_err(|e| e.message).unwrap();
         assert_eq!(made["Labels"], json!({"skep.userns": "auto", "skep.expires": "2030-01-01T00:00:00Z"}));
+    }
+
+    #[test]
+    fn job_waits_for_no_files_if_each_replica_has_its_own() {
+        for (replicas, wait) in [(1, Value::Null), (2, json!("0"))] {
+            let task = json!({"ContainerSpec": {"Mounts": [{"Type": "volume", "Source": "cache"}]}});
+            let spec = json!({"Name": "web", "Mode": {"Replicated": {"Replicas": replicas}}, "TaskTemplate": task});
+            assert_eq!(job(&json!({"Spec": spec}), 1, None).map_err(|e| e.message).unwrap()["Labels"][VOLUME_WAIT], wait);
+        }
     }
 }

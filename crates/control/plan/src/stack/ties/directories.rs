@@ -131,6 +131,10 @@ impl<'a> NodeFinder<'a> {
             return self.plan.directories.extend(again);
         };
         let holder = store.node(record.holder);
+        if holder.and_then(|holder| holder.volume(volume)).is_some_and(|found| found.has_failed) {
+            // Nothing is known about the directory until its disk works again.
+            return;
+        }
         let own = holder.and_then(|holder| holder.directory(volume));
         // The answer of the manager is newer than its report.
         let is_in_project = self.facts.project.as_ref().is_some_and(|project| Path::new(path).starts_with(project));

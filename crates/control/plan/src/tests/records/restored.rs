@@ -140,7 +140,7 @@ fn volume_from_after_the_backup_does_not_start_with_the_files_of_a_former_holder
         swarm.create(S, spec("db", &["pg"], &[label]));
         swarm.pass(3600);
         assert_eq!((swarm.place(S), offered(&swarm)), (0, vec![(1, false)]), "{label:?} {is_known}");
-        assert_eq!(needed_on(&swarm.0.store, NodeId(1)).contains_key("pg"), label == FOREVER, "a prune keeps required files");
+        assert!(needed_on(&swarm.0.store, NodeId(1)).contains_key("pg"), "a prune keeps required files");
 
         let id = if is_known { 2 } else { 4 };
         swarm.change_node(id, |node| (node.state, node.description.volumes) = (NodeState::Ready, Some(NodeVolumes::default())));

@@ -62,7 +62,7 @@ fn unprotected_task_that_gives_up_one_volume_keeps_the_other() {
     let mut swarm = split();
     swarm.create(OTHER, on(2, spec("busy", &[], &[])));
     swarm.change_node(1, |node| node.state = NodeState::Down);
-    swarm.create(S, spec("db", &["tables", "wal"], &[]));
+    swarm.create(S, spec("db", &["tables", "wal"], &[("skep.volume.wait", "2m")]));
     swarm.pass(600);
     assert_eq!(swarm.place(S), 2);
 }

@@ -50,3 +50,16 @@ fn new_volumes_meet_the_constraints_of_a_later_service_and_of_its_group() {
     let places = deploy(&mut Swarm::new(3), &[in_stack("apart", &["b"]), in_stack("first", &["a"]), main, member]);
     assert_eq!(places, [1, 3, 3, 3]);
 }
+
+#[test]
+fn services_that_are_bound_to_different_nodes_have_their_own_files_unless_one_is_protected() {
+    for (label, place) in [(("a", "b"), 2), (FOREVER, 0)] {
+        let mut swarm = Swarm::new(3);
+        for (id, name, label, host) in [(S, "one", label, 1), (OTHER, "two", ("a", "b"), 2)] {
+            let mut member = spec(name, &["data", name], &[label]);
+            member.task.placement.constraints = vec![format!("node.hostname==host{host}")];
+            swarm.create(id, member);
+        }
+        assert_eq!([S, OTHER].map(|id| swarm.place(id)), [1, place]);
+    }
+}

@@ -23,7 +23,8 @@ fn await_page(host: &Released, port: u16, expected: &str) {
 }
 
 fn check_volumes(host: &Released) {
-    host.compare("/skep/v1/swarm-volumes", "swarm-volumes.json", &[]);
+    // The volumes of services without labels have become required.
+    host.compare("/skep/v1/swarm-volumes", "swarm-volumes.json", &["Protected"]);
     assert_eq!(host.run("run --rm -v gone_data:/d busybox cat /d/rows").ok(), rows(1000));
     assert_eq!(host.exec("store_db", "cat /d/rows"), rows(1000));
     assert_eq!(host.exec("mapped", "stat -c %u:%g /d/rows"), "66000:7");

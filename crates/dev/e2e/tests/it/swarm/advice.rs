@@ -15,7 +15,10 @@ fn skep_names_services_at_risk_and_completes_errors() {
     let skep = |line: &str| bed.skep("manager", &line.split_whitespace().collect::<Vec<_>>());
     let create = "service create -d --quiet --no-resolve-image --stop-grace-period 0s";
     // A name of hex digits, such as `db`, can be the start of a container's ID, and `stop` would then succeed.
-    let _ = skep(&format!("{create} --name sql --mount type=volume,src=pg,dst=/data busybox:1.28 sleep 100000")).ok();
+    let _ = skep(&format!(
+        "{create} --name sql -l skep.volume.wait=2m --mount type=volume,src=pg,dst=/data busybox:1.28 sleep 100000"
+    ))
+    .ok();
     let pinned = "--constraint node.hostname==manager --mount type=volume,src=own,dst=/data";
     let _ = skep(&format!("{create} --name pinned {pinned} busybox:1.28 sleep 100000")).ok();
     for service in ["sql", "pinned"] {

@@ -210,15 +210,20 @@ fn database_returns_to_its_volume() {
     // A reboot.
     runs(home, 1);
     bed.power_off(home);
-    why(&[&format!("db.1: waiting for {home}, which has its volume pg and is down, until "), "skep.volume.wait=forever db"]);
+    why(&[
+        &format!("db.1: waiting for {home}, which has its volume pg and is down\n"),
+        &format!("volume use --empty pg {other}"),
+    ]);
     assert!(m(&["service", "ps", "--no-trunc", "db"]).ok().contains("which has its volume pg"));
     bed.power_on(home);
     runs(home, 2);
 
-    // A drained node that will return. No service is at risk.
-    let drained = skep(&format!("node update --availability drain --label-add skep.drain=return --volumes refuse {home}"));
-    let _ = drained.ok();
-    why(&["which has its volume pg and is drained\n", "skep.volume.wait=0 db"]);
+    // A script must not go on to reinstall a drained host that has the only files, unless it has announced the return.
+    let drain = |flags: &str| skep(&format!("node update --availability drain {flags} {home}"));
+    drain("--volumes refuse").fails("Nothing was changed");
+    drain("--wait").fails("it still has the current files of pg");
+    let _ = drain("--label-add skep.drain=return --volumes refuse --wait").ok();
+    why(&["which has its volume pg and is drained\n", &format!("skep volume move pg {other}")]);
     let _ = m(&["node", "update", "--availability", "active", home]).ok();
     runs(home, 3);
 

@@ -64,7 +64,8 @@ function ofNode(a: Attributes): Words {
   const state = a["state.new"];
   if (state) return [state === "ready" ? "running" : "lost", `is ${state}`, state];
   if (a["network.new"]) return a["network.new"] === "ok" ? ["running", "is no longer cut off", ""] : ["lost", "is cut off from most other nodes", "cut off"];
-  if (a["disk.new"]) return a["disk.new"] === "full" ? ["failed", "its disk is full", "disk full"] : ["running", "its disk has space again", ""];
+  if (a["disk.new"] === "ok") return ["running", a["disk.old"] === "failing" ? "its disk works again" : "its disk has space again", ""];
+  if (a["disk.new"]) return ["failed", `its disk is ${a["disk.new"]}`, `disk ${a["disk.new"]}`];
   const next = a["availability.new"] ?? a["role.new"] ?? "changed";
   return ["running", NODE_CHANGES[next] ?? `is now ${next}`, next];
 }

@@ -78,6 +78,7 @@ function nodeProblem(store: Store, node: Node, now: number, slots: RunningSlots)
   const age = duration(now - (node.Since ?? now));
   if (node.State === "ready" || !node.State) {
     const largest = node.DiskWarning ? ` (${node.DiskWarning})` : "";
+    if (node.DiskError) return `has a failing disk (${node.DiskError})`;
     if (node.FullDisk) return `has a full disk${largest}`;
     if (node.Role === "manager" && !node.Reachable) return "cannot be reached by the other managers";
     return [reachProblem(store, node), largest && `has an almost full disk${largest}`, node.Warning && `reports: ${node.Warning}`].filter(Boolean).join("; ");

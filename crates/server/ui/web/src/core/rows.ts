@@ -53,6 +53,7 @@ export interface Node {
   Since?: number;
   Message?: string;
   FullDisk?: boolean;
+  DiskError?: string;
   /** The largest data on a disk that is full, or almost. */
   DiskWarning?: string;
   Warning?: string;

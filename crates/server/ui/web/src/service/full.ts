@@ -29,6 +29,8 @@ export interface Standby {
   State: string;
   Since: string;
   Error?: string | null;
+  /** An age that a late copy has exceeded. */
+  OlderThan?: string | null;
 }
 
 /** A move or a restore. `Service` and `Sent` are only in the responses of `/skep/v1/volumes/NAME/move`. */

@@ -75,6 +75,7 @@ export function standbyState(standby: Standby, nodes: ReadonlyMap<string, Node>,
   const on = `on ${node?.Name ?? "a removed node"}`;
   const closed = node?.Availability === "drain" ? "drained" : node?.Availability === "pause" ? "paused" : "";
   if (closed && !standby.Error) return { kind: "waiting", text: `${on} cannot take over while that node is ${closed}` };
+  if (standby.OlderThan && !standby.Error) return { kind: "failed", text: `${on} is late: its copy is over ${standby.OlderThan} old` };
   if (standby.State === "current") return standby.Error ? { kind: "failed", text: `${on} is not being updated` } : { kind: "running", text: `${on} is up to date` };
   if (standby.State === "outdated") return { kind: standby.Error ? "failed" : "waiting", text: `${on} has been out of date for ${duration(now - seconds(standby.Since))}` };
   return standby.Error ? { kind: "failed", text: `${on} does not take over` } : { kind: "starting", text: `${on} is taking over` };

@@ -1,0 +1,43 @@
+//! Standbys whose copies fall behind while both nodes are ready.
+
+use std::time::Duration;
+
+use skep_state::Store;
+use skep_types::disk::DiskHealth;
+use skep_types::object::Service;
+use skep_types::standby::{Standby, StandbyStep};
+
+use super::{PrimaryState, StandbyFacts, choose};
+
+/// Time by which a copy may exceed its interval without being reported. A restart of a daemon delays it by less.
+const TOLERANCE: Duration = Duration::from_secs(15);
+
+/// True if a standby should get its copies at each interval.
+fn is_working(standby: &Standby, facts: &StandbyFacts<'_>) -> bool {
+    standby.step == StandbyStep::Current && facts.primary == PrimaryState::Ready
+}
+
+/// Returns the value of [`Standby::late`]. It only doubles, because each change is written to the managers' log.
+pub(super) fn age(standby: &Standby, facts: &StandbyFacts<'_>, interval: Duration) -> Option<Duration> {
+    if !is_working(standby, facts) {
+        return None;
+    }
+    let Some(copy) = facts.of_standby.and_then(|report| report.copy) else { return standby.late };
+    let limits = std::iter::successors(interval.checked_add(TOLERANCE), |limit| limit.checked_mul(2));
+    limits.take_while(|limit| *limit < copy.age).last()
+}
+
+/// True if a standby would not take over if its primary failed now.
+pub(super) fn is_too_old(standby: &Standby, facts: &StandbyFacts<'_>) -> bool {
+    is_working(standby, facts) && facts.of_standby.and_then(|report| report.copy).is_some_and(|copy| copy.age > facts.max_age)
+}
+
+/// True if the changes no longer fit on the node of a standby, and another one has room. A first copy stays, because a volume that fits
+/// nowhere would otherwise fill one node after the other.
+pub(super) fn needs_more_room(store: &Store, service: &Service, standby: &Standby, facts: &StandbyFacts<'_>) -> bool {
+    let disk = |node| store.node(node).map(|node| node.description.disk());
+    is_working(standby, facts)
+        && facts.of_standby.is_some_and(|report| report.lacks_space)
+        && disk(standby.node) > Some(DiskHealth::Works)
+        && choose(store, service, standby.slot, standby.primary).and_then(disk) == Some(DiskHealth::Works)
+}
