@@ -8,7 +8,7 @@ use crate::packages::program;
 use crate::workspace::succeed;
 
 /// Packages for Node, with their versions.
-const NODE: &[&str] = &["dockerode@5.0.1", "testcontainers@11.14.0", "@testcontainers/postgresql@11.14.0"];
+const NODE: &[&str] = &["dockerode@5.0.1", "testcontainers@12.2.4", "@testcontainers/postgresql@12.2.4"];
 /// Packages for Python, with their versions.
 const PYTHON: &[&str] = &[
     "docker==7.2.0",

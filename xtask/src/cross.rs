@@ -7,7 +7,7 @@ use std::process::{Command, ExitCode};
 use crate::architecture::Architecture;
 use crate::build::BuildProfile;
 use crate::workspace::{Workspace, call, cargo, exit_code, passes};
-use crate::{cache, package, packages};
+use crate::{package, packages};
 
 /// Part of the usage of `cargo xtask`.
 pub(crate) const USAGE: &str =
@@ -68,16 +68,13 @@ fn check(workspace: &Workspace, architecture: Architecture) -> Result<ExitCode, 
     passes(&mut command).map(exit_code)
 }
 
-/// Installs the C compiler and the standard library for another architecture. Returns the options with which rustc finds the library.
+/// Installs the C compiler and the standard library for another architecture. Returns the options for rustc.
 fn provide_tools(architecture: Architecture) -> Result<Vec<String>, String> {
     packages::for_cross_builds(architecture)?;
-    let target = architecture.target();
+    call(Command::new("rustup").args(["target", "add", architecture.target()]))?;
     let mut flags: Vec<String> = std::env::var("RUSTFLAGS").unwrap_or_default().split_whitespace().map(str::to_owned).collect();
     // These flags replace those of .cargo/config.toml.
     flags.push("--cfg=tokio_unstable".to_owned());
-    if !toolchain()?.join("lib/rustlib").join(target).exists() {
-        flags.push(format!("--sysroot={}", standard_library(architecture)?.display()));
-    }
     Ok(flags)
 }
 
@@ -138,53 +135,4 @@ fn cargo_for(subcommand: &str, architecture: Architecture) -> Command {
         command.args(["--config", &format!("target.{target}.linker='{machine}-linux-gnu-gcc'")]);
     }
     command
-}
-
-/// Compiles the standard library for a toolchain that lacks the target, and returns its sysroot. The result is kept in the
-/// cache. A compiled library would only work if it came from exactly the same build of the compiler.
-fn standard_library(architecture: Architecture) -> Result<PathBuf, String> {
-    let target = architecture.target();
-    let version = call(Command::new("rustc").arg("--version"))?;
-    // "rustc 1.95.0 (…)"
-    let version = version.split_whitespace().nth(1).ok_or_else(|| format!("rustc: unknown version {version:?}"))?;
-    let sysroot = cache::path(&format!("sysroot-{version}-bitcode"))?;
-    let libraries = sysroot.join("lib/rustlib").join(target).join("lib");
-    if libraries.exists() {
-        return Ok(sysroot);
-    }
-    let remedy = format!("run `rustup target add {target}`");
-    if packages::program("micromamba").is_none() {
-        return Err(format!("build skep for {target}: the toolchain has no standard library for it: {remedy}"));
-    }
-    eprintln!("==> compiling the standard library for {target}, which the toolchain lacks");
-    let work = sysroot.join("work");
-    let fail = |cause: String| format!("build the standard library for {target}: {cause}; to use a compiled one, {remedy}");
-    let compiled = compile_library(&work, version, architecture).map_err(fail)?;
-    let parent = libraries.parent().unwrap_or(&sysroot);
-    // The directory gets its name when it is complete.
-    let moved = fs::create_dir_all(parent).and_then(|()| fs::rename(compiled, &libraries));
-    moved.and_then(|()| fs::remove_dir_all(&work)).map_err(|e| fail(format!("write {}: {e}", libraries.display())))?;
-    Ok(sysroot)
-}
-
-/// Downloads the source of the standard library from conda-forge and compiles it in `work`. Returns the directory with the libraries.
-fn compile_library(work: &Path, version: &str, architecture: Architecture) -> Result<PathBuf, String> {
-    if work.exists() {
-        // Left by an interrupted run.
-        fs::remove_dir_all(work).map_err(|e| format!("remove {}: {e}", work.display()))?;
-    }
-    let (source, output) = (work.join("source"), work.join("target"));
-    let mut download = Command::new("micromamba");
-    download.args(["create", "--quiet", "--yes", "--no-deps", "--channel", "conda-forge", &format!("rust-src={version}")]);
-    // With the cache below `work`, the downloads are removed with it.
-    call(download.arg("--prefix").arg(&source).env("MAMBA_ROOT_PREFIX", work.join("cache")))?;
-    let mut command = cargo_for("rustc", architecture);
-    command.args(["--quiet", "--locked", "--release", "--package", "std", "--crate-type", "rlib"]);
-    command.args(["--features", "backtrace,panic-unwind", "--target-dir"]).arg(&output);
-    command.arg("--manifest-path").arg(source.join("lib/rustlib/src/rust/library/Cargo.toml"));
-    // The library uses unstable features. Its dependencies must stay hidden from crates that have their own `libc`.
-    // Release builds optimise at link time, which needs the bitcode.
-    command.env("RUSTC_BOOTSTRAP", "1").env("CARGO_ENCODED_RUSTFLAGS", "-Zforce-unstable-if-unmarked\x1f-Cembed-bitcode=yes");
-    call(&mut command)?;
-    Ok(output.join(architecture.target()).join("release/deps"))
 }

@@ -12,10 +12,8 @@ use crate::build::BuildProfile;
 use crate::cache;
 use crate::workspace::{Workspace, call, read, write};
 
-/// The directory with one entry `PACKAGE-HASH` for each unit that cargo compiles.
-const UNITS: &str = ".fingerprint";
-/// The directories with files of units.
-const PARTS: [&str; 3] = ["build", "deps", UNITS];
+/// The directory with one folder `PACKAGE/HASH` for each unit that cargo compiles.
+const UNITS: &str = "build";
 /// The file that names the versions of a copy. It is written last.
 const KEY: &str = "key";
 
@@ -45,33 +43,31 @@ impl<'a> Libraries<'a> {
     pub(crate) fn restore(&self) -> Result<(), String> {
         fs::create_dir_all(&self.built).map_err(|e| format!("create {}: {e}", self.built.display()))?;
         let _locks = self.lock()?;
-        if !self.is_cached() || names(&self.built.join(UNITS)).iter().any(|unit| unit.starts_with("skep-")) {
+        if !self.is_cached() || names(&self.built.join(UNITS)).iter().any(|package| package.starts_with("skep-")) {
             return Ok(());
         }
         // Libraries of two builds do not link with each other, so those of xtask are replaced too.
-        PARTS.iter().try_for_each(|part| cache::empty(&self.built.join(part)))?;
-        call(Command::new("cp").arg("--archive").args(PARTS).arg(&self.built).current_dir(&self.cached)).map(drop)
+        cache::empty(&self.built.join(UNITS))?;
+        call(Command::new("cp").args(["--archive", UNITS]).arg(&self.built).current_dir(&self.cached)).map(drop)
     }
 
     /// Replaces the cached copy if it lacks a library of the target directory.
     pub(crate) fn save(&self) -> Result<(), String> {
         let _locks = self.lock()?;
-        let is_library = |unit: &String| unit.rsplit_once('-').is_some_and(|(name, _)| self.workspace.package(name).is_none());
-        let units: BTreeSet<String> = names(&self.built.join(UNITS)).into_iter().filter(is_library).collect();
-        if self.is_cached() && units.is_subset(&names(&self.cached.join(UNITS))) {
+        let units = self.units(&self.built);
+        if self.is_cached() && units.is_subset(&self.units(&self.cached)) {
             return Ok(());
         }
-        let hashes: BTreeSet<&str> = units.iter().filter_map(|unit| hash(unit)).collect();
-        let mut copy = Command::new("cp");
-        copy.args(["--archive", "--parents"]).current_dir(&self.built);
-        for part in PARTS {
-            let files =
-                names(&self.built.join(part)).into_iter().filter(|file| hash(file).is_some_and(|of| hashes.contains(of)));
-            copy.args(files.map(|file| format!("{part}/{file}")));
-        }
         cache::empty(&self.cached)?;
-        call(copy.arg(&self.cached))?;
+        call(Command::new("cp").args(["--archive", "--parents"]).args(units).arg(&self.cached).current_dir(&self.built))?;
         write(&self.cached.join(KEY), &self.key)
+    }
+
+    /// Returns the folders of all units of libraries, relative to the directory of a profile.
+    fn units(&self, profile: &Path) -> BTreeSet<PathBuf> {
+        let libraries = names(&profile.join(UNITS)).into_iter().filter(|name| self.workspace.package(name).is_none());
+        let folders = libraries.map(|name| Path::new(UNITS).join(name));
+        folders.flat_map(|folder| names(&profile.join(&folder)).into_iter().map(move |hash| folder.join(hash))).collect()
     }
 
     /// Keeps cargo out of the target directory, and other clones out of the copy.
@@ -83,11 +79,6 @@ impl<'a> Libraries<'a> {
 /// Lists a directory. A missing one is empty.
 fn names(dir: &Path) -> BTreeSet<String> {
     fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.file_name().to_string_lossy().into_owned()).collect()
-}
-
-/// Returns the hash of the unit that a file belongs to.
-fn hash(file: &str) -> Option<&str> {
-    Some(file.split('.').next()?.rsplit_once('-')?.1)
 }
 
 #[cfg(test)]
@@ -102,8 +93,8 @@ mod tests {
         let at = |name: &str| dir.path().join(name);
         let workspace = Workspace { root: at(""), target: at(""), packages: vec![json!({"name": "skep-plan"})] };
         let of = |clone, key: &str| Libraries { workspace: &workspace, built: at(clone), cached: at("cache"), key: key.into() };
-        let kept = [".fingerprint/md-5-a1/lib", "build/md-5-a1/output", "deps/libmd5-a1.rlib"];
-        let own = [".fingerprint/skep-plan-b2/lib", "deps/libskep_plan-b2.rlib"];
+        let kept = ["build/md-5/a1/fingerprint/lib", "build/md-5/a1/out/libmd5-a1.rlib", "build/md-5/c3/run/output"];
+        let own = ["build/skep-plan/b2/fingerprint/lib", "build/skep-plan/b2/out/libskep_plan-b2.rlib"];
         kept.iter().chain(&own).for_each(|file| write(&at("first").join(file), "").unwrap());
         of("first", "1").save().unwrap();
         for (clone, key) in [("first", "1"), ("fresh", "1"), ("newer", "2")] {

@@ -22,8 +22,10 @@ pub(crate) const WEB: &str = "crates/server/ui/web";
 const DIST: &str = "crates/server/ui/dist";
 /// Suffix of the names of files with tests.
 const TEST: &str = ".test.mjs";
-/// Installed if the system's Node is too old for Vite, as on Debian 12.
-const NODE: &str = "node@22.20.0";
+/// The oldest major version of Node that the page's `package.json` allows.
+const OLDEST_NODE: u32 = 26;
+/// Installed if the system's Node is older, as on Debian 12.
+const NODE: &str = "node@26.15.1";
 
 /// Builds, checks or tests the page.
 pub(crate) fn run(options: &[&str]) -> Result<ExitCode, String> {
@@ -31,7 +33,8 @@ pub(crate) fn run(options: &[&str]) -> Result<ExitCode, String> {
         return Err(format!("usage: cargo xtask TASK\n\n{USAGE}"));
     }
     let workspace = Workspace::read()?;
-    let page = Page::install(&workspace)?.ok_or("node or npm is missing: install Node 20.19 or newer, or run this as root")?;
+    let page = Page::install(&workspace)?
+        .ok_or_else(|| format!("node or npm is missing: install Node {OLDEST_NODE} or newer, or run this as root"))?;
     match options {
         ["--test", arguments @ ..] => {
             packages::for_tests()?;
@@ -149,15 +152,10 @@ fn with_path(first: &Path) -> OsString {
     std::env::join_paths(all).unwrap_or(path)
 }
 
-/// True for the versions that Vite supports: 20.19, 22.12 and newer.
+/// True if the output of `node --version` names a version that can build the page.
 fn supported(version: &str) -> bool {
-    let mut parts = version.trim().trim_start_matches('v').split('.').map_while(|part| part.parse::<u32>().ok());
-    match (parts.next(), parts.next()) {
-        (Some(20), Some(minor)) => minor >= 19,
-        (Some(22), Some(minor)) => minor >= 12,
-        (Some(major), _) => major > 22,
-        _ => false,
-    }
+    let major = version.trim_start_matches('v').split('.').next().and_then(|major| major.parse::<u32>().ok());
+    major.is_some_and(|major| major >= OLDEST_NODE)
 }
 
 /// Returns the folder of a Node that can build the page, and installs one if necessary.
@@ -198,16 +196,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn node_versions_are_those_of_vite() {
-        for (version, expected) in [
-            ("v20.19.0\n", true),
-            ("v18.20.4", false),
-            ("v20.9.1", false),
-            ("v21.7.0", false),
-            ("v22.12.0", true),
-            ("v24.0.0", true),
-            ("", false),
-        ] {
+    fn older_nodes_are_not_used() {
+        assert!(include_str!("../../crates/server/ui/web/package.json").contains(&format!("\">={OLDEST_NODE}\"")));
+        for (version, expected) in
+            [("v26.0.0\n", true), ("v100.1.0", true), ("v25.9.0", false), ("v9.26.0", false), ("", false)]
+        {
             assert_eq!(supported(version), expected, "{version}");
         }
     }

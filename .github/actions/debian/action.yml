@@ -33,7 +33,6 @@ runs:
           --volume /tmp --volume /var/tmp "rust:$version-bookworm" bash -euc '
             git config --global --add safe.directory /skep
             rustup toolchain install
-            rustup target add aarch64-unknown-linux-gnu
             apt-get update -qq
             apt-get install -y -qq --no-install-recommends python3-pip
             source .ci/setup

@@ -28,7 +28,6 @@ use linux as system;
 use only_client as system;
 
 /// Runs the program. `is_static` is true for a binary that contains the C library.
-#[must_use]
 pub fn main(is_static: bool) -> ExitCode {
     let args: Vec<String> = std::env::args_os().map(|a| a.to_string_lossy().into_owned()).collect();
     system::main(is_static, &args)

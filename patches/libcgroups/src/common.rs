@@ -179,6 +179,16 @@ pub struct Group {
     is_v2: bool,
 }
 
+/// Returns the group of a container's first process relative to `path`, if it has moved to a nested group of cgroup v2. Execs join
+/// that group, because the kernel accepts no process in a group whose children have controllers.
+#[must_use]
+pub fn infer_init_sub_cgroup(pid: u32, path: &Path, _has_systemd: bool) -> Option<String> {
+    if !matches!(get_cgroup_setup(), Ok(CgroupSetup::Unified)) {
+        return None;
+    }
+    v2::nested_group(&fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?, path.to_str()?).map(str::to_owned)
+}
+
 /// Returns a group, which does not have to exist.
 ///
 /// # Errors
@@ -200,6 +210,18 @@ impl Group {
     /// Returns the group unchanged. Containers of unprivileged users are not supported.
     #[must_use]
     pub fn with_rootless(self, _rootless: bool) -> Self {
+        self
+    }
+
+    /// Returns the group unchanged: a refusal of the kernel is always an error.
+    #[must_use]
+    pub fn with_permission_fallback(self, _is_allowed: bool) -> Self {
+        self
+    }
+
+    /// Returns the group unchanged. Only systemd needs the limits before a group exists.
+    #[must_use]
+    pub fn with_initial_resources(self, _resources: Option<&LinuxResources>) -> Self {
         self
     }
 

@@ -40,6 +40,28 @@ fn enable_controllers(dir: &Path) {
     }
 }
 
+/// Returns the part of a process's group that lies below `path`. `groups` is the text of `/proc/PID/cgroup`.
+pub(crate) fn nested_group<'a>(groups: &'a str, path: &str) -> Option<&'a str> {
+    groups.lines().find_map(|line| line.strip_prefix("0::")?.strip_prefix(path)?.strip_prefix('/'))
+}
+
+/// Types of the original crate that libcontainer calls by this path.
+pub mod manager {
+    use crate::common::ControllerOpt;
+
+    /// The manager of this version.
+    #[derive(Debug)]
+    pub struct Manager;
+
+    impl Manager {
+        /// Returns true: no container may run outside of its group.
+        #[must_use]
+        pub fn needs_to_handle(_options: &ControllerOpt<'_>) -> bool {
+            true
+        }
+    }
+}
+
 /// Functions of the original crate that libcontainer calls by this path.
 pub mod util {
     use std::path::PathBuf;
@@ -52,5 +74,17 @@ pub mod util {
     /// Never.
     pub fn get_unified_mount_point() -> Result<PathBuf, CgroupError> {
         Ok(DEFAULT_CGROUP_ROOT.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::nested_group;
+
+    #[test]
+    fn only_groups_below_the_container_are_nested() {
+        assert_eq!(nested_group("0::/skep/ab/init.scope\n", "/skep/ab"), Some("init.scope"));
+        assert_eq!(nested_group("0::/skep/ab\n", "/skep/ab"), None);
+        assert_eq!(nested_group("0::/skep/abc/init.scope\n", "/skep/ab"), None);
     }
 }

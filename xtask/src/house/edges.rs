@@ -48,7 +48,6 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("ui", &["types", "units"]),
     ("rust-criu", &[]),
     ("libcgroups", &[]),
-    ("base2histogram", &[]),
     ("playground", &["types", "netplan", "engine", "host-api", "linux", "image", "cli"]),
     (
         "sim",

@@ -511,7 +511,6 @@ fn run(program: &str, tree: &'static [Command], words: &[String]) -> Result<u8, 
 }
 
 /// Runs a command line. `program` is the name that the program was called by, `tree` has its commands, and `words` are its arguments.
-#[must_use]
 pub fn main(program: &str, tree: &'static [Command], build: BuildOrigin, words: &[String]) -> ExitCode {
     // Fails only if it is already set.
     let _ = BUILD.set(build);

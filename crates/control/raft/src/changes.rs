@@ -155,7 +155,9 @@ impl Raft {
                 Err(_) => return Err(ProposeError::NoQuorum),
             };
             let again = match &e {
-                RaftError::APIError(ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_))) => true,
+                RaftError::APIError(ClientWriteError::ChangeMembershipError(
+                    ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_),
+                )) => true,
                 RaftError::APIError(ClientWriteError::ForwardToLeader(f)) => {
                     f.leader_id.is_none_or(|id| id == self.config.id) && self.leadership.borrow().is_leader
                 }

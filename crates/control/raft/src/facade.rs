@@ -15,7 +15,7 @@ use crate::config::{Blob, Inner, NodeInfo, Snapshot, TypeConfig, Vote};
 use crate::incoming::{IncomingSnapshot, ReceiveResult};
 use crate::log::{DiskStatus, WeakLog};
 use crate::monitor::DiskHealth;
-use crate::network::{Directory, PartResponse, SnapshotPart, decode, encode};
+use crate::network::{AppendResponse, Directory, PartResponse, SnapshotPart, decode, encode};
 use crate::snapshots::Snapshots;
 use crate::timer::LeaderContact;
 use crate::{HandleError, Leadership, MAX_PROPOSAL_BYTES, MemberAddress, MessageKind, ProposeError, RaftConfig};
@@ -130,7 +130,7 @@ impl Raft {
                 if !request.entries.is_empty() {
                     self.check_backlog().map_err(HandleError::Failed)?;
                 }
-                encode(&self.raft.append_entries(request).await.map_err(|e| failed(&e))?)
+                encode(&AppendResponse::from(self.raft.append_entries(request).await.map_err(|e| failed(&e))?))
             }
             MessageKind::Vote | MessageKind::PreVote => {
                 let request: VoteRequest<TypeConfig> = decode(bytes).map_err(bad)?;

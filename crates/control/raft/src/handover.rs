@@ -1,4 +1,4 @@
-//! Transfers leadership to another member. If the transfer fails, this member must accept proposals again.
+//! Transfers leadership to another member. If none takes over, the consensus library starts an election.
 
 use std::time::Duration;
 
@@ -20,7 +20,6 @@ pub(crate) async fn to_best(
 ) -> bool {
     let end = Instant::now() + within;
     let mut leadership = leadership.clone();
-    let mut asked = false;
     while leadership.borrow_and_update().is_leader && Instant::now() < end {
         let candidates = candidates(raft, config);
         if candidates.is_empty() {
@@ -30,7 +29,6 @@ pub(crate) async fn to_best(
             if raft.trigger().transfer_leader(to).await.is_err() {
                 return false;
             }
-            asked = true;
             // A suitable voter takes over within milliseconds. Ask the next one after the maximum election timeout.
             let turn = end.min(Instant::now() + config.election_max);
             let other = leadership.wait_for(|l| !l.is_leader && l.leader.is_some());
@@ -42,18 +40,18 @@ pub(crate) async fn to_best(
             }
         }
     }
-    if asked && leadership.borrow().is_leader {
-        reclaim(raft).await;
-    }
     let l = leadership.borrow();
     !l.is_leader && l.leader.is_some()
 }
 
-/// Starts a new term, to become a full leader again. After a transfer request, a leader accepts no proposals in the old
-/// term.
-pub(crate) async fn reclaim(raft: &Inner) {
-    // This fails only if the consensus library has stopped.
-    drop(raft.trigger().elect(false).await);
+/// True if a majority has entries on its disks that this leader has not written yet. Members answer heartbeats while their disks stall, but
+/// could not store their votes.
+pub(crate) fn is_overtaken(raft: &Inner) -> bool {
+    let rx = raft.metrics();
+    let m = rx.borrow_watched();
+    let written = |id: &u64| m.replication.as_ref().and_then(|progress| *progress.get(id)?).map(|log| log.index);
+    let ahead = m.membership_config.voter_ids().filter(|id| written(id) > written(&m.id)).count();
+    2 * ahead > m.membership_config.voter_ids().count()
 }
 
 /// Returns the voters that responded recently, the most up-to-date one first.

@@ -59,7 +59,6 @@ pub(crate) struct Monitor {
     pub(crate) disk: Arc<DiskStatus>,
     pub(crate) health: watch::Sender<DiskHealth>,
     pub(crate) leadership: watch::Receiver<Leadership>,
-    pub(crate) removed: watch::Receiver<bool>,
     pub(crate) directory: Directory,
     pub(crate) config: RaftConfig,
     pub(crate) snapshot_every: Arc<AtomicU64>,
@@ -69,19 +68,14 @@ impl Monitor {
     /// Runs until all senders of `alive` are dropped.
     pub(crate) async fn run(self, mut alive: watch::Receiver<()>) {
         let mut server = self.raft.server_metrics();
-        let mut removed = self.removed.clone();
         let mut next = Instant::now();
         let mut noted = BTreeMap::new();
         loop {
             self.update_health();
             self.follow_members(&server.borrow_watched(), &mut noted);
-            if *removed.borrow_and_update() {
-                // A removed member cannot be elected, and its elections would only disturb the group.
-                self.raft.runtime_config().elect(false);
-            }
             self.limit_log().await;
             let stalled = *self.health.borrow() != DiskHealth::Ok;
-            if stalled && self.leadership.borrow().is_leader && Instant::now() >= next {
+            if stalled && self.leadership.borrow().is_leader && Instant::now() >= next && handover::is_overtaken(&self.raft) {
                 // The other members can continue without this disk.
                 let over = handover::to_best(&self.raft, &self.config, &self.leadership, HANDOVER_TIMEOUT);
                 tokio::select! {
@@ -98,7 +92,6 @@ impl Monitor {
                 _ = alive.changed() => return,
                 // Fails only if the consensus library has stopped. The state of the disk is still reported then.
                 Ok(()) = server.changed() => {}
-                Ok(()) = removed.changed() => {}
                 () = self.pause() => {}
             }
         }

@@ -9,7 +9,7 @@ use futures_util::future::{Either, select};
 use openraft::OptionalSend;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteRequest, VoteResponse};
 use openraft::raft::{TransferLeaderRequest, TransferLeaderResponse};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -98,6 +98,27 @@ pub(crate) struct SnapshotPart {
 pub(crate) struct PartResponse {
     pub(crate) vote: Vote,
     pub(crate) next: u64,
+}
+
+/// Response to log entries or a heartbeat. The consensus library leaves its format to the transport.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum AppendResponse {
+    /// All entries are on the receiver's disk.
+    Success,
+    /// The receiver lacks the entry before them.
+    Conflict,
+    /// The receiver knows a newer vote than the sender's.
+    HigherVote(Vote),
+}
+
+impl From<AppendResult<TypeConfig>> for AppendResponse {
+    fn from(result: AppendResult<TypeConfig>) -> Self {
+        match result {
+            Ok(_) => Self::Success,
+            Err(AppendError::Conflict { .. }) => Self::Conflict,
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote),
+        }
+    }
 }
 
 pub(crate) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, String> {
@@ -229,8 +250,15 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.call(MessageKind::Append, &rpc, &option).await
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
+        match (self.call(MessageKind::Append, &rpc, &option).await?, rpc.prev_log_id) {
+            (AppendResponse::Success, _) => Ok(Ok(rpc.last_log_id())),
+            (AppendResponse::HigherVote(vote), _) => Ok(Err(AppendError::HigherVote(vote))),
+            (AppendResponse::Conflict, Some(log_id)) => Ok(Err(AppendError::Conflict { log_id, hint: None })),
+            (AppendResponse::Conflict, None) => {
+                Err(RPCError::Network(NetworkError::from_string("the receiver reports a conflict before the first entry")))
+            }
+        }
     }
 
     async fn vote(

@@ -61,6 +61,8 @@ impl Raft {
             snapshot_policy: SnapshotPolicy::LogsSinceLast(config.snapshot_every),
             // Entries to keep after a snapshot, so that slightly slower followers do not need a snapshot.
             max_in_snapshot_log_to_keep: 500,
+            // `Timer` sends the heartbeats.
+            enable_tick: false,
             enable_pre_vote: Some(true),
             // A leader sends entries before they are on its own disk. After a power failure, it may have lost entries
             // that other members have. If it continued in the same term, it would reuse their indexes.
@@ -92,7 +94,7 @@ impl Raft {
         spawn(leadership::follow(raft.clone(), tx, seen_leader.subscribe()));
         let (alive, gone) = watch::channel(());
         let contact = LeaderContact::default();
-        let timer = Timer { raft: raft.clone(), leader: contact.clone(), config: config.clone() };
+        let timer = Timer { raft: raft.clone(), leader: contact.clone(), removed: removed.clone(), config: config.clone() };
         spawn(timer.run(gone.clone()));
         let prober = Prober {
             raft: raft.clone(),
@@ -111,7 +113,6 @@ impl Raft {
             disk: disk.clone(),
             health: health_tx,
             leadership: leadership.clone(),
-            removed: removed.clone(),
             directory: directory.clone(),
             config: config.clone(),
             snapshot_every: snapshot_every.clone(),

@@ -4,8 +4,9 @@ use std::cell::RefCell;
 use std::convert::Infallible;
 use std::time::Duration;
 
+use openraft::OptionalSend;
 use openraft::async_runtime::{AsyncRuntime, Select2, Select3, Select4};
-use openraft::{OptionalSend, TokioRuntime};
+use openraft_rt_tokio::TokioRuntime;
 use rand::rngs::{StdRng, SysRng};
 use rand::{Rng as _, SeedableRng, TryRng};
 

@@ -1,5 +1,5 @@
-//! Runs the timers of the consensus library only when they are needed. Its own timer would wake an idle member 20 times a second.
-//! A leader only sends heartbeats, and a follower needs the timer only when its leader has been silent for a while.
+//! Sends the heartbeats of a leader together with other periodic work, so that an idle member wakes up less often. Allows a follower
+//! to start elections only when its leader has been silent for a while.
 //!
 //! A follower that wakes up late was itself stalled, and messages of the leader may still be waiting. It gives the leader one more
 //! election timeout before it may become a candidate.
@@ -19,8 +19,6 @@ use crate::sync::lock;
 
 /// A timer that fires this late shows that the process was stalled.
 const LATE: Duration = Duration::from_millis(250);
-/// The timer of the consensus library starts this much before the earliest election, because its first tick takes up to 50 ms.
-const LEAD: Duration = Duration::from_millis(50);
 
 /// The time of the last message from the current leader.
 #[derive(Debug, Clone, Default)]
@@ -69,7 +67,7 @@ struct Patience {
 impl Patience {
     fn new(config: &RaftConfig) -> Self {
         // The lease of a leader lasts for the maximum election timeout.
-        let quiet = (config.election_max + config.election_min).saturating_sub(LEAD);
+        let quiet = config.election_max + config.election_min;
         Self { quiet, more: config.election_max, waits_for: None, extended: None }
     }
 
@@ -92,6 +90,7 @@ impl Patience {
 pub(crate) struct Timer {
     pub(crate) raft: Inner,
     pub(crate) leader: LeaderContact,
+    pub(crate) removed: watch::Receiver<bool>,
     pub(crate) config: RaftConfig,
 }
 
@@ -107,7 +106,12 @@ impl Timer {
             if last.is_none() {
                 patience.waits_for = None;
             }
-            self.raft.runtime_config().tick(duty == Duty::Elections && quiet.is_none());
+            // A leader becomes a candidate only after a transfer that has failed. A removed member would only disturb the group.
+            let may_elect = quiet.is_none() && !*self.removed.borrow();
+            // Each change wakes the consensus library.
+            if self.raft.runtime_config().is_elect_enabled() != may_elect {
+                self.raft.runtime_config().elect(may_elect);
+            }
             let next = match duty {
                 Duty::None => None,
                 Duty::Heartbeats => Some(self.config.turns.next(self.config.heartbeat)),
@@ -148,13 +152,13 @@ mod tests {
     #[test]
     fn follower_waits_once_more_after_its_own_delay() {
         let (mut patience, begin) = (Patience::new(&RaftConfig::new(1)), Instant::now());
-        assert_eq!(patience.until(begin, begin), begin + ms(850));
+        assert_eq!(patience.until(begin, begin), begin + ms(900));
         // Punctual: elections may start.
-        assert_eq!(patience.until(begin, begin + ms(851)), begin + ms(850));
+        assert_eq!(patience.until(begin, begin + ms(901)), begin + ms(900));
         // The leader sends another message, and then this process is stalled for 2 s.
-        let last = begin + ms(900);
-        assert_eq!(patience.until(last, last), last + ms(850));
-        let late = last + ms(2850);
+        let last = begin + ms(950);
+        assert_eq!(patience.until(last, last), last + ms(900));
+        let late = last + ms(2900);
         assert_eq!(patience.until(last, late), late + ms(600));
         // The leader is still silent. There is no second extension, however late the timer is.
         assert_eq!(patience.until(last, late + ms(5000)), late + ms(600));
@@ -164,6 +168,6 @@ mod tests {
     fn former_leader_does_not_wait_for_an_old_message() {
         let (mut patience, begin) = (Patience::new(&RaftConfig::new(1)), Instant::now());
         // It was a follower long ago, and has not waited for this deadline.
-        assert_eq!(patience.until(begin, begin + ms(60_000)), begin + ms(850));
+        assert_eq!(patience.until(begin, begin + ms(60_000)), begin + ms(900));
     }
 }

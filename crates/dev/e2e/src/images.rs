@@ -11,8 +11,8 @@ use crate::testbed::binary;
 /// half of a test's processor time. A test that was copied to another machine has only `skep`.
 fn server() -> PathBuf {
     let own = std::env::current_exe().unwrap_or_else(|e| panic!("find this test's own binary: {e}"));
-    // Tests are in target/PROFILE/deps, programs one level above.
-    own.ancestors().skip(1).take(2).map(|dir| dir.join("demo")).find(|path| path.is_file()).unwrap_or_else(binary)
+    // Tests are in target/PROFILE/build/PACKAGE/HASH/out, programs in target/PROFILE.
+    own.ancestors().skip(1).take(5).map(|dir| dir.join("demo")).find(|path| path.is_file()).unwrap_or_else(binary)
 }
 
 /// Returns the demo image with a shell and a health check that requests its page. After SIGTERM, the server continues

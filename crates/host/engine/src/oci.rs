@@ -349,7 +349,7 @@ pub fn config(inputs: &OciInputs<'_>) -> Result<Value> {
             "rlimits": rlimits(&host.ulimits),
         },
         "root": {"path": inputs.rootfs, "readonly": host.readonly_rootfs},
-        "hostname": Some(inputs.hostname).filter(|_| !inputs.namespaces.uts_of_host),
+        "hostname": (!inputs.namespaces.uts_of_host).then_some(inputs.hostname),
         "domainname": Some(&inputs.config.domainname).filter(|name| !name.is_empty() && !inputs.namespaces.uts_of_host),
         "mounts": mounts::list(inputs),
         "annotations": host.runtime.annotations,

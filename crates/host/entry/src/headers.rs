@@ -66,10 +66,9 @@ fn is_withheld(name: &str) -> bool {
     is_origin || is_false_length || is_of_connection(&meant) || name == "proxy"
 }
 
-/// True if a header is valid in all versions of HTTP. The decoder of HTTP/2 accepts more (RFC 9113, 8.2.1).
-pub(crate) fn is_well_formed(name: &HeaderName, value: &HeaderValue) -> bool {
-    let is_token = name.as_str().bytes().all(|byte| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte));
-    is_token && value.as_bytes().trim_ascii().len() == value.len()
+/// True if the value of a header is valid in all versions of HTTP. The decoder of HTTP/2 accepts more (RFC 9113, 8.2.1).
+pub(crate) fn is_well_formed(value: &HeaderValue) -> bool {
+    value.as_bytes().trim_ascii().len() == value.len()
 }
 
 /// True if a task may get this header after the body of a request. Some servers add such headers to those before the body.
@@ -85,7 +84,7 @@ pub(crate) fn is_permitted_in_response_trailers(name: &str) -> bool {
 
 /// Keeps only the trailers that are well-formed and permitted.
 pub(crate) fn retain(trailers: &mut HeaderMap, is_permitted: fn(&str) -> bool) {
-    let kept = trailers.iter().filter(|(name, value)| is_well_formed(name, value) && is_permitted(name.as_str()));
+    let kept = trailers.iter().filter(|(name, value)| is_well_formed(value) && is_permitted(name.as_str()));
     *trailers = kept.map(|(name, value)| (name.clone(), value.clone())).collect();
 }
 

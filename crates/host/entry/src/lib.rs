@@ -42,6 +42,7 @@ mod proxy;
 mod redirect;
 mod repeat;
 mod requests;
+mod response_head;
 mod routes;
 mod rules;
 mod server;

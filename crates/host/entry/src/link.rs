@@ -115,13 +115,17 @@ impl Link {
             request.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
         let mut response = match &mut self.sender {
-            Sender::Http1(sender) => sender.try_send_request(request).await?,
+            Sender::Http1(sender) => {
+                self.stream.expect_head();
+                sender.try_send_request(request).await?
+            }
             Sender::Http2(sender) => sender.try_send_request(request).await?,
         };
         let is_clear = check_framing(&mut response).map_err(|cause| LinkError { unsent: None, cause })?;
+        let has_both = response.headers().contains_key(TRANSFER_ENCODING) && self.stream.has_length();
         // A task that answers early may take the rest of the body for the next request.
         let is_uploaded = upload.is_none_or(|state| *state.borrow() == UploadState::Complete);
-        self.is_reusable = is_clear && is_uploaded && !is_last;
+        self.is_reusable = is_clear && !has_both && is_uploaded && !is_last;
         Ok(response)
     }
 
@@ -179,8 +183,8 @@ fn check_framing(response: &mut Response<Incoming>) -> Result<bool, String> {
     let Some(length) = lengths.next() else { return Ok(!status.is_informational()) };
     let is_single = lengths.next().is_none() && !length.is_empty() && length.as_bytes().iter().all(u8::is_ascii_digit);
     let has_no_body = status.is_informational() || status == StatusCode::NO_CONTENT;
-    let is_ambiguous = headers.contains_key(TRANSFER_ENCODING) || (has_no_body && length != "0");
-    if !is_single || is_ambiguous || has_no_body {
+    let is_ambiguous = has_no_body && length != "0";
+    if !is_single || has_no_body {
         // hyper adds the length of the body if it is known.
         response.headers_mut().remove(CONTENT_LENGTH);
     }

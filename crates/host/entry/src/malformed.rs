@@ -25,9 +25,9 @@ pub(crate) fn check<B>(request: &mut Request<B>) -> Result<(), Refusal> {
     }
     // The parser of HTTP/1.1 has checked this itself.
     if request.version() == Version::HTTP_2
-        && let Some((name, _)) = request.headers().iter().find(|(name, value)| !is_well_formed(name, value))
+        && let Some((name, _)) = request.headers().iter().find(|(_, value)| !is_well_formed(value))
     {
-        return Err(bad(format!("The header {name} has an invalid name, or spaces around its value.")));
+        return Err(bad(format!("The header {name} has spaces around its value.")));
     }
     normalize_target(request)
 }

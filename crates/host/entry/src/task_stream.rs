@@ -12,6 +12,7 @@ use skep_types::sync::lock;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
+use crate::response_head::ResponseHead;
 use crate::socket::{Keepalive, set_options};
 
 /// Timeout for connecting. The kernel repeats a lost packet after one second, so this includes one repetition.
@@ -53,6 +54,8 @@ struct Socket {
     has_upload: bool,
     /// Bytes that were written since the task has last sent any.
     unanswered: usize,
+    /// The head of the current response, with HTTP/1.1.
+    head: Option<ResponseHead>,
     /// The task was removed.
     is_removed: bool,
     /// Current timeout in ms for unacknowledged data.
@@ -111,6 +114,16 @@ impl StreamHandle {
         self.lock().has_answer
     }
 
+    /// Follows the head of the next response, which uses HTTP/1.1.
+    pub(crate) fn expect_head(&self) {
+        self.lock().head = Some(ResponseHead::default());
+    }
+
+    /// True if that head has a `Content-Length`.
+    pub(crate) fn has_length(&self) -> bool {
+        self.lock().head.as_ref().is_some_and(ResponseHead::has_length)
+    }
+
     /// Ends both directions, which also wakes the owner.
     pub(crate) fn close(&self) {
         let mut socket = self.lock();
@@ -150,6 +163,7 @@ impl AsyncRead for TaskStream {
         ready!(Pin::new(&mut socket.stream()?.take(MAX_PIECE)).poll_read(cx, buffer))?;
         if buffer.filled().len() > before {
             (socket.has_answer, socket.unanswered) = (true, 0);
+            socket.head.iter_mut().for_each(|head| head.read(&buffer.filled()[before..]));
             socket.notice_removal();
         }
         Poll::Ready(Ok(()))

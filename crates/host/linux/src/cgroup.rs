@@ -163,15 +163,6 @@ pub(crate) fn create(path: &str) -> Result<(), String> {
     create_cgroup_manager(config).map_err(|e| e.to_string())?.create().map_err(|e| e.to_string())
 }
 
-/// Returns the group of a process relative to `path`, if the process has moved to a nested group of cgroup v2.
-pub(crate) fn nested_group(path: &str, pid: i32) -> Option<String> {
-    if !is_v2() {
-        return None;
-    }
-    let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
-    groups.lines().find_map(|line| line.strip_prefix("0::")?.strip_prefix(path)?.strip_prefix('/')).map(str::to_owned)
-}
-
 /// Removes a group and its nested groups in every hierarchy. Returns false if any of them remains because it has
 /// processes.
 pub fn remove(path: &str) -> bool {

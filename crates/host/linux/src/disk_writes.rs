@@ -201,7 +201,7 @@ impl DiskWrites for WatchedDisk {
         let mut next = (is_plain && file.metadata().is_ok_and(|found| found.dev() == self.device)).then_some(0);
         while let Some(start) = next.take().filter(|_| all.len() < MAX_EXTENTS) {
             // After an error, the rest of the file is read.
-            for words in next_extents(file, start).unwrap_or_default().chunks_exact(EXTENT) {
+            for words in next_extents(file, start).unwrap_or_default().as_chunks::<EXTENT>().0 {
                 let (extent, flags) =
                     (Extent { start: words[0], position: words[1] + self.offset, length: words[2] }, words[5]);
                 all.extend((flags & !EXTENT_PLAIN == 0).then_some(extent));

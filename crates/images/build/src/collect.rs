@@ -143,7 +143,7 @@ fn excess(rules: &[PruneRule], mut records: Vec<CacheRecord>, mut free: u64) -> 
         if used <= keep {
             continue;
         }
-        let unused_since = Some(before(rule.unused_for)).filter(|_| !rule.unused_for.is_zero());
+        let unused_since = (!rule.unused_for.is_zero()).then(|| before(rule.unused_for));
         let prune = CacheFilter { all: rule.all, kind: rule.kind, unused_since, keep_bytes: keep, ..CacheFilter::default() };
         let chosen = choose(records.clone(), &prune);
         records.retain(|record| !chosen.iter().any(|other| other.id == record.id));

@@ -235,7 +235,7 @@ impl Builds for BuildService {
             // The client cannot cancel this build by an ID, but the ID must be unique.
             id = random_id()?;
         }
-        let accepted = Some(accepted).filter(|_| !errors_as_events);
+        let accepted = (!errors_as_events).then_some(accepted);
         let build = ClientBuild { builder: Arc::clone(&self.builder), order, outputs: vec![output], client, events, accepted };
         let running = Arc::clone(&self.running);
         {

@@ -1,21 +1,5 @@
 // node_modules/preact/dist/preact.mjs
-var n;
-var t$1;
-var i$1;
-var f$2;
-var u$1;
-var o$2;
-var e$1;
-var l$1;
-var c$1;
-var a$2;
-var h$1 = Symbol.for("pv");
-var p$1 = {};
-var y$1 = [];
-var v$1 = /^m(i|n|o|s|text|space)$/;
-var w = Array.isArray;
-var d$1 = y$1.slice;
-var _$1 = Object.assign;
+var n, t$1, i$1, f$2, u$1, o$2, e$1, l$1, c$1, a$2, h$1 = Symbol.for("pv"), p$1 = {}, y$1 = [], v$1 = /^m(i|n|o|s|text|space)$/, w = Array.isArray, d$1 = y$1.slice, _$1 = Object.assign;
 function g$1(n) {
 	n && n.parentNode && n.remove();
 }
@@ -271,18 +255,7 @@ n = { __e: function(n, t, r, i) {
 	return n.__v.__b - t.__v.__b;
 }, e$1 = Symbol(), l$1 = /(PointerCapture)$|Capture$/i, c$1 = 0, a$2 = {};
 // node_modules/preact/hooks/dist/hooks.mjs
-var t;
-var r;
-var u;
-var o$1 = Object.is;
-var i = 0;
-var f$1 = [];
-var c = [];
-var e = n;
-var a$1 = e.__r;
-var v = e.diffed;
-var l = e.__c;
-var h = e.unmount;
+var t, r, u, o$1 = Object.is, i = 0, f$1 = [], c = [], e = n, a$1 = e.__r, v = e.diffed, l = e.__c, h = e.unmount;
 function m(n) {
 	var u = t++;
 	e.__h && e.__h(r, u, i || n), i = 0;
@@ -1139,8 +1112,7 @@ function withoutId(name) {
 	return name.replace(/\.[0-9a-z]{25}$/, "");
 }
 // node_modules/preact/jsx-runtime/dist/jsxRuntime.mjs
-var f = Symbol.for("pv");
-var o = 0;
+var f = Symbol.for("pv"), o = 0;
 function a(t, e, n$1, u, a, i) {
 	e || (e = {});
 	var c, l, p = e;

@@ -130,7 +130,7 @@ pub(super) fn timeout(labels: &Labels, protocol: BackendProtocol) -> Result<Opti
 /// Returns the time limit for the beginning of a response, unless the user sets one.
 pub(super) fn default_timeout(protocol: BackendProtocol) -> Option<Duration> {
     // A gRPC stream can begin with its first message, which may come much later.
-    Some(DEFAULT_TIMEOUT).filter(|_| protocol == BackendProtocol::Http)
+    (protocol == BackendProtocol::Http).then_some(DEFAULT_TIMEOUT)
 }
 
 /// Reads a duration. `Some(None)` stands for no limit.

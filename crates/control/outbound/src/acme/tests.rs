@@ -48,8 +48,8 @@ impl Mock {
         skep_tls::install_provider();
         let (root, key) = skep_pki::self_signed(&["127.0.0.1".to_owned()], SystemTime::now()).unwrap();
         let (chain, key) = (skep_pki::certificates(&root).unwrap(), PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap());
-        let tls =
-            TlsAcceptor::from(Arc::new(ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key).unwrap()));
+        let config = ServerConfig::builder_with_provider(skep_tls::provider()).with_safe_default_protocol_versions().unwrap();
+        let tls = TlsAcceptor::from(Arc::new(config.with_no_client_auth().with_single_cert(chain, key).unwrap()));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mock =
             Arc::new(Self { base: format!("https://{}", listener.local_addr().unwrap()), script, requests: Mutex::default() });

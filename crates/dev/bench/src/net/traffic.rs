@@ -80,7 +80,7 @@ pub(crate) fn connections(to: SocketAddr, time: Duration) -> io::Result<f64> {
 /// Returns the number of one-byte requests per second on one connection.
 pub(crate) fn requests(to: SocketAddr, time: Duration) -> io::Result<f64> {
     let mut stream = connect(to)?;
-    let (start, mut count, mut byte) = (Instant::now(), 0u64, [b'p']);
+    let (start, mut count, mut byte) = (Instant::now(), 0u64, *b"p");
     while start.elapsed() < time {
         stream.write_all(b"p")?;
         stream.read_exact(&mut byte)?;

@@ -26,7 +26,7 @@ pub(super) fn findings(samples: &[Sample]) -> Vec<String> {
         let [first, second, last] = [lowest(part(0))?, lowest(part(1))?, lowest(part(2))?];
         let noise = noise(name, first);
         // A manager that starts reads the log since the last snapshot, so its memory rises and falls over many rounds.
-        let seen_before = part(0).chunks_exact(ROUND).filter_map(lowest).max()?;
+        let seen_before = part(0).as_chunks::<ROUND>().0.iter().filter_map(|round| lowest(round)).max()?;
         // Two dips also make a staircase. A leak ends above the usual level of the first half.
         let mut earlier: Vec<u64> = start.iter().filter_map(|sample| sample.get(name).copied()).collect();
         earlier.sort_unstable();

@@ -43,7 +43,7 @@ pub(super) fn answer(query: &[u8], table: &DnsTable, udp: bool, start: usize) ->
         reply.set_flags(PacketFlag::RECURSION_DESIRED);
     }
     // Clients with EDNS also expect it in the response (RFC 6891, 7).
-    *reply.opt_mut() = packet.opt().map(|_| OPT { opt_codes: Vec::new(), udp_packet_size: LARGE_UDP, version: 0 });
+    *reply.opt_mut() = packet.opt().map(|_| OPT { opt_codes: Vec::new(), udp_packet_size: LARGE_UDP, version: 0, flags: 0 });
     reply.questions.push(question.clone());
     let name = question.qname.to_string();
     let record = |data| ResourceRecord::new(question.qname.clone(), CLASS::IN, TTL, data);
@@ -283,7 +283,7 @@ mod tests {
         assert_eq!(short.answers.len(), (512 - 12 - 12) / 16);
         let plain = query("my_web", TYPE::A);
         let mut more = Packet::parse(&plain).expect("parses");
-        *more.opt_mut() = Some(OPT { opt_codes: Vec::new(), udp_packet_size: 4096, version: 0 });
+        *more.opt_mut() = Some(OPT { opt_codes: Vec::new(), udp_packet_size: 4096, version: 0, flags: 0 });
         let more = answer(&more.build_bytes_vec().expect("encodes"), &table(100), true, 0);
         assert!(reply(&more).answers.len() == 100 && reply(&more).opt().is_some());
         let got = answer(&query("my_web", TYPE::A), &table(100), false, 0);

@@ -104,6 +104,7 @@ async fn violations_end_the_stream_or_the_connection() {
         ("too large a frame", frame(DATA, 0, 1, &[0; 16_385]), FRAME_SIZE_ERROR),
         ("unreadable headers", request(&[0xff, 0xff, 0xff, 0xff, 0xff]), COMPRESSION_ERROR),
         ("an upper case name", request(&with(&[("X-Name", "x")])), PROTOCOL_ERROR),
+        ("a quote in a name", request(&with(&[("a\"b", "c")])), PROTOCOL_ERROR),
         ("an unknown pseudo-header", request(&with(&[(":name", "x")])), PROTOCOL_ERROR),
         ("a late pseudo-header", request(&block(&[("x", "y"), (":method", "GET"), (":path", "/")])), PROTOCOL_ERROR),
         ("a header of HTTP/1.1", request(&with(&[("connection", "keep-alive")])), PROTOCOL_ERROR),
@@ -161,9 +162,7 @@ async fn malformed_requests_get_status_400() {
     entry.route("a.test", "/", &[&task]);
     let of_path = |path| block(&[(":method", "GET"), (":scheme", "https"), (":path", path), (":authority", "a.test")]);
     let without_path = block(&[(":method", "GET"), (":scheme", "https")]);
-    for headers in
-        [without_path, of_path("?a"), of_path("*"), with(&[("a\"b", "c")]), with(&[("a", " b")]), with(&[("a", "b\t")])]
-    {
+    for headers in [without_path, of_path("?a"), of_path("*"), with(&[("a", " b")]), with(&[("a", "b\t")])] {
         let answer = answer(&mut open(&entry).await, &headers).await;
         // Number of the status in the table of common headers (RFC 7541, appendix A).
         assert_eq!((answer.first(), task.requests()), (Some(&(0x80 | 12)), 0), "{}", headers.escape_ascii());

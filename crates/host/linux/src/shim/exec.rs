@@ -19,7 +19,6 @@ use super::mapping::UserNamespace;
 use super::session::{ProcessSession, Streams};
 use super::workload::{WorkingDirectory, Workload};
 use super::{ShimError, ShimStartError, chain, users};
-use crate::cgroup;
 
 /// Instructions for the helper.
 #[derive(Debug)]
@@ -38,8 +37,6 @@ struct ExecPlan {
     init: i32,
     /// The IDs of the container's user namespace.
     ids: Option<IdRange>,
-    /// The nested control group of the first process. The kernel accepts no process in a group whose children have controllers.
-    group: Option<String>,
     host_program: Option<HostProgram>,
     orphans: Orphans,
 }
@@ -120,7 +117,6 @@ pub(crate) fn begin(
         orphans,
         init: init.pid,
         ids: config.users.as_ref().map(|users| users.ids),
-        group: cgroup::nested_group(config.spec["linux"]["cgroupsPath"].as_str().unwrap_or_default(), init.pid),
     };
     let (streams, given) = Streams::make(request.tty, request.stdin)?;
     let outcome = file("outcome");
@@ -195,9 +191,8 @@ fn join(plan: ExecPlan) -> Result<i32, ShimStartError> {
             .with_stdout(clone(rustix::stdio::stdout())?)
             .with_stderr(clone(rustix::stdio::stderr())?);
     }
-    let pid = builder
+    let (pid, _) = builder
         .as_tenant()
-        .with_sub_cgroup(plan.group)
         .with_process(Some(plan.process))
         .with_detach(true)
         .as_sibling(true)

@@ -95,7 +95,7 @@ pub(crate) fn create(
     if let Some([stdin, stdout, stderr]) = given {
         builder = builder.with_stdin(stdin).with_stdout(stdout).with_stderr(stderr);
     }
-    let mut container = builder.as_init(bundle).with_systemd(false).with_detach(true).build().map_err(|e| {
+    let (mut container, _) = builder.as_init(bundle).with_systemd(false).with_detach(true).build().map_err(|e| {
         let error = refused(&e);
         let cause = targets::explain(&config.rootfs, &config.spec).map_or_else(String::new, |cause| format!(": {cause}"));
         ShimStartError { message: error.message + &cause, ..error }
@@ -106,8 +106,7 @@ pub(crate) fn create(
             None => streams,
         };
         // A container that was created has a first process.
-        let pid =
-            container.pid().map(nix::unistd::Pid::as_raw).ok_or_else(|| ShimError("container has no process".to_owned()))?;
+        let pid = container.pid().map(|pid| pid.as_raw()).ok_or_else(|| ShimError("container has no process".to_owned()))?;
         restrict(config, &resources)?;
         ProcessSession::new(None, pid, streams).map(|session| ProcessSession { orphans, ..session })
     };

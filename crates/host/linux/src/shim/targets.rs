@@ -60,16 +60,17 @@ pub(super) fn prepare(root: &Path, spec: &Value) -> Result<(), ShimError> {
     Ok(())
 }
 
-/// Gives each tmpfs without a mode that of the image's directory on the same path. The container's own layer does not count: the
-/// runtime library creates missing targets there at the first start.
+/// Gives each tmpfs without a mode that of the image's directory on the same path, or else the kernel's default. The runtime library
+/// would take that of the target, even of one that was created for the mount.
 pub(super) fn keep_modes(root: &Path, layers: &[PathBuf], spec: &mut Value) {
     for mount in spec["mounts"].as_array_mut().into_iter().flatten().filter(|mount| mount["type"] == "tmpfs") {
         let path = resolve(root, Path::new(mount["destination"].as_str().unwrap_or_default()));
         let open = |layer: &PathBuf| open_inside(layer, &path.to_string_lossy(), OFlags::PATH | OFlags::DIRECTORY).ok();
-        let Some(directory) = layers.iter().find_map(open).and_then(|directory| directory.metadata().ok()) else { continue };
+        let directory = layers.iter().find_map(open).and_then(|directory| directory.metadata().ok());
+        let mode = directory.map_or(0o1777, |directory| directory.permissions().mode() & 0o7777);
         let Some(options) = mount["options"].as_array_mut() else { continue };
         if !options.iter().any(|option| option.as_str().is_some_and(|option| option.starts_with("mode="))) {
-            options.push(json!(format!("mode={:o}", directory.permissions().mode() & 0o7777)));
+            options.push(json!(format!("mode={mode:o}")));
         }
     }
 }
@@ -258,7 +259,7 @@ mod tests {
         ]});
         keep_modes(&root.0, std::slice::from_ref(&root.0), &mut spec);
         let options: Vec<&Value> = spec["mounts"].as_array().expect("a list").iter().map(|mount| &mount["options"]).collect();
-        assert_eq!(options, [&json!(["nosuid", "mode=750"]), &json!(["mode=700"]), &json!([])]);
+        assert_eq!(options, [&json!(["nosuid", "mode=750"]), &json!(["mode=700"]), &json!(["mode=1777"])]);
     }
 
     #[test]

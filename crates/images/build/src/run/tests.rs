@@ -146,7 +146,7 @@ impl BuildClient for OneFile {
         std::fs::write(to.join("a"), self.0).map_err(|e| BuildFailure::new(e.to_string()))
     }
     async fn secret(&self, id: &str) -> Result<Option<Vec<u8>>, BuildFailure> {
-        Ok(Some(self.0.as_bytes().to_vec()).filter(|_| id == "known"))
+        Ok((id == "known").then(|| self.0.as_bytes().to_vec()))
     }
     async fn ssh(&self, _: &str) -> Result<Option<Box<dyn AgentConnection>>, BuildFailure> {
         Ok(None)

@@ -34,7 +34,7 @@ impl Planner<'_> {
         if !self.request.is_classic {
             return Ok(());
         }
-        let step = Some(state.top).filter(|_| !matches!(link.origin, StageOrigin::Scratch | StageOrigin::Stage(_)));
+        let step = (!matches!(link.origin, StageOrigin::Scratch | StageOrigin::Stage(_))).then_some(state.top);
         let file = self.file;
         self.list(&file.stages[at].start, step, link.triggers.len())
     }

@@ -235,7 +235,7 @@ impl ImageStore {
                 Err(error) => tracing::debug!(%source, error = %error.chain(), "layer was not taken from another repository"),
             }
         }
-        let progress = Some(target.progress).filter(|_| is_layer);
+        let progress = is_layer.then_some(target.progress);
         session.upload(&self.blobs.path(&blob.digest)?, blob, started, progress).await?;
         Ok("Pushed".to_owned())
     }

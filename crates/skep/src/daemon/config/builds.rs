@@ -94,7 +94,7 @@ fn policy(value: &Value) -> Result<Option<PruneRule>, String> {
             _ => return Err(unknown(&format!("gc.policy.{key}"))),
         }
     }
-    Ok(Some(rule).filter(|_| is_needed))
+    Ok(is_needed.then_some(rule))
 }
 
 #[cfg(test)]

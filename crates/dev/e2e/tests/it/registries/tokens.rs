@@ -36,7 +36,7 @@ struct Signer {
 
 impl Tokens {
     pub(super) fn start(dir: &Path, address: SocketAddrV4) -> Self {
-        let key = rcgen::KeyPair::generate().expect("a key");
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
         let signed =
             rcgen::CertificateParams::new(vec![NAME.to_owned()]).expect("parameters").self_signed(&key).expect("signed");
         let certificate = dir.join("tokens.pem");
