@@ -2,15 +2,16 @@
 
 use skep_types::Time;
 use skep_types::backup::NODE;
-use skep_types::file::FileKind;
+use skep_types::object::Service;
 use skep_types::schedule::{NextRun, OffsetChange};
-use skep_types::spec::{ContainerSpec, Labels, Mount, MountKind, ServiceMode, ServiceSpec};
+use skep_types::spec::{ContainerSpec, Labels, Mount, MountKind, ServiceSpec};
 use skep_types::template::{TemplateContext, expand};
-use skep_types::volume::is_on_disk;
+use skep_types::volume::{is_on_disk, on_node};
 use skep_units::retention::Retention;
 
 use crate::calendar::{Calendar, offset_at};
-use crate::{SCALE_MAX, shares_volumes};
+use crate::shares_volumes;
+use crate::volume::max_tasks;
 
 /// Service option: times at which the volumes are backed up, such as `0 3 * * *`.
 pub const BACKUP: &str = "skep.backup";
@@ -27,29 +28,28 @@ pub const LOCK: &str = "skep.backup.lock";
 /// Service option: time zone of the schedule.
 pub const ZONE: &str = "skep.backup.zone";
 
+/// True for the name of an option for backups.
+#[must_use]
+pub fn is_label(label: &str) -> bool {
+    label.strip_prefix(BACKUP).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+}
+
 /// Returns the first option for backups among the labels of a service.
 #[must_use]
 pub fn first_label(labels: &Labels) -> Option<&str> {
-    let is_option = |key: &&String| key.strip_prefix(BACKUP).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
-    labels.keys().find(is_option).map(String::as_str)
+    labels.keys().map(String::as_str).find(|label| is_label(label))
 }
 
-/// True if a service gets no backups, whatever its other labels and the settings of the swarm say.
+/// True if the labels of a service or a volume decline backups, whatever their other ones and the settings of the swarm say.
 #[must_use]
 pub fn is_off(labels: &Labels) -> bool {
     labels.get(BACKUP).is_some_and(|value| ["off", "no", "false"].iter().any(|off| value.trim().eq_ignore_ascii_case(off)))
 }
 
-/// True if the backups of a service need this secret.
-#[must_use]
-pub fn uses_file(labels: &Labels, kind: FileKind, name: &str) -> bool {
-    kind == FileKind::Secret && used_secret(labels) == Some(name)
-}
-
 /// Returns the name of the secret that the backups of a service need.
 #[must_use]
-pub fn used_secret(labels: &Labels) -> Option<&str> {
-    labels.get(SECRET).map(|name| name.trim())
+pub fn used_secret(service: &Service) -> Option<&str> {
+    service.label(SECRET).map(str::trim)
 }
 
 /// When and how a service is backed up.
@@ -75,7 +75,7 @@ pub fn dump_name(service: &str) -> String {
     format!("{service}.dump")
 }
 
-/// Returns the names of the volumes that backups contain, which may have placeholders. The files of others are not in a directory of Skep.
+/// Returns the names of the volumes that backups can contain, which may have placeholders. The files of others are not in a directory of Skep.
 pub fn volumes(container: &ContainerSpec) -> impl Iterator<Item = &str> {
     let is_plain = |mount: &&Mount| {
         mount.kind == MountKind::Volume
@@ -86,10 +86,40 @@ pub fn volumes(container: &ContainerSpec) -> impl Iterator<Item = &str> {
     container.mounts.iter().filter(is_plain).map(|mount| mount.source.as_str())
 }
 
+/// Returns the names of the volumes whose own label leaves them out of backups.
+pub fn left_out(container: &ContainerSpec) -> impl Iterator<Item = &str> {
+    container.mounts.iter().filter(|mount| is_off(&mount.volume_labels)).map(|mount| mount.source.as_str())
+}
+
+/// Returns the [`volumes`] that are not [`left_out`].
+pub fn saved(container: &ContainerSpec) -> impl Iterator<Item = &str> {
+    volumes(container).filter(|name| left_out(container).all(|other| other != *name))
+}
+
+/// True if no volume of a container that has files on its node should have backups.
+#[must_use]
+pub fn are_all_left_out(container: &ContainerSpec) -> bool {
+    on_node(container).all(|name| left_out(container).any(|other| other == name))
+}
+
+/// Checks the labels of a volume.
+///
+/// # Errors
+/// Names an option that has no effect there.
+pub fn check_volume_labels(mount: &Mount) -> Result<(), String> {
+    let has_effect = |label: &str| label == BACKUP && is_off(&mount.volume_labels);
+    let Some(label) = mount.volume_labels.keys().find(|label| label.starts_with("skep.") && !has_effect(label)) else {
+        return Ok(());
+    };
+    Err(format!(
+        "label {label} of the volume {}: a volume can only have {BACKUP}=off: give the label to its service",
+        mount.source
+    ))
+}
+
 /// Returns a volume that tasks on several nodes have, each with its own files.
 fn shared_name(spec: &ServiceSpec) -> Option<&str> {
-    let may_grow = spec.labels.get(SCALE_MAX).is_some_and(|max| max.trim().parse() != Ok(1u64));
-    let is_single = matches!(spec.mode, ServiceMode::Replicated { replicas: 0 | 1 }) && !may_grow;
+    let is_single = max_tasks(spec).is_some_and(|tasks| tasks <= 1);
     let binds = |text: &String| {
         let key = text.split_once("==").map(|(key, _)| key.trim().to_ascii_lowercase());
         key.is_some_and(|key| matches!(key.as_str(), "node.id" | "node.hostname"))
@@ -109,7 +139,7 @@ fn shared_name(spec: &ServiceSpec) -> Option<&str> {
         };
         expand(name, &context).ok()
     };
-    volumes(&spec.task.container).find(|name| of(name, "1") == of(name, "2"))
+    saved(&spec.task.container).find(|name| of(name, "1") == of(name, "2"))
 }
 
 impl Backup {
@@ -123,8 +153,10 @@ impl Backup {
         if is_off(&spec.labels) {
             return Ok(None);
         }
-        if spec.mode.is_job() {
-            return Err(format!("label {first}: jobs have no scheduled backups: use it for a service that keeps running"));
+        if let Some(label) = [DUMP, LOCK].into_iter().find(|label| spec.mode.is_job() && get(label).is_some()) {
+            return Err(format!(
+                "label {label}: a job has no container for this command: use it for a service that keeps running"
+            ));
         }
         let needed = |key: &str, example: &str| {
             get(key).ok_or_else(|| format!("label {first} has no effect without {key}: for example {key}={example}"))
@@ -147,7 +179,7 @@ impl Backup {
         if dump.is_some() && lock.is_some() {
             return Err(format!("label {LOCK} has no effect with {DUMP}: let that command take its own locks"));
         }
-        if dump.is_none() && volumes(&spec.task.container).next().is_none() {
+        if dump.is_none() && saved(&spec.task.container).next().is_none() {
             return Err(format!(
                 "label {BACKUP}: the service has no named volume with files in a directory of Skep. To store the output of a command, \
                  add {DUMP}"
@@ -194,10 +226,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn options_and_their_secret_are_found() {
+    fn options_are_found() {
         let labels = |key: &str| Labels::from([(key.to_owned(), "s3-key".to_owned())]);
         assert_eq!((first_label(&labels(KEEP)), first_label(&labels("skep.backups"))), (Some(KEEP), None));
-        assert!(uses_file(&labels(SECRET), FileKind::Secret, "s3-key"));
-        assert!(!uses_file(&labels(SECRET), FileKind::Config, "s3-key") && !uses_file(&labels(TO), FileKind::Secret, "s3-key"));
+    }
+
+    #[test]
+    fn volume_can_only_be_left_out() {
+        let mount = |label: &str, value: &str| Mount {
+            source: "cache".to_owned(),
+            volume_labels: [(label.to_owned(), value.to_owned())].into(),
+            ..Mount::default()
+        };
+        let mounts = [mount(BACKUP, "off"), mount("team", "a"), mount(BACKUP, "@daily"), mount("skep.volume.copies", "1")];
+        assert_eq!(mounts.each_ref().map(|mount| check_volume_labels(mount).is_ok()), [true, true, false, false]);
+        let container = ContainerSpec { mounts: mounts[..2].to_vec(), ..ContainerSpec::default() };
+        assert!(saved(&container).next().is_none() && are_all_left_out(&container));
     }
 }

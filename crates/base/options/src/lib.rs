@@ -11,6 +11,7 @@ pub mod calendar;
 pub mod encryption;
 pub mod hosts;
 mod labels;
+pub mod migrations;
 pub mod protect;
 pub mod scale;
 pub mod schedule;
@@ -23,7 +24,8 @@ use std::borrow::Cow;
 
 use skep_types::file::{FileKind, StoredFile};
 use skep_types::hosts::HostOptions;
-use skep_types::spec::ServiceSpec;
+use skep_types::object::Service;
+use skep_types::spec::{Labels, ServiceSpec};
 
 use self::backup::Backup;
 pub use self::labels::*;
@@ -70,6 +72,20 @@ impl ServiceOptions {
         standby: Ok(None),
         others: Ok(()),
     };
+
+    /// Reads the labels of a service, together with the options that the swarm gives it.
+    #[must_use]
+    pub fn of(service: &Service) -> Self {
+        service.protection.as_ref().map_or_else(|| Self::parse(&service.spec), |given| Self::with(&service.spec, &given.labels))
+    }
+
+    /// Reads the labels of a spec, and those of `given` that it lacks.
+    #[must_use]
+    pub fn with(spec: &ServiceSpec, given: &Labels) -> Self {
+        let mut completed = spec.clone();
+        completed.labels = given.clone().into_iter().chain(completed.labels).collect();
+        Self::parse(&completed)
+    }
 
     /// Reads all groups.
     #[must_use]
@@ -137,18 +153,15 @@ impl ServiceOptions {
 
 /// True if the tasks, the host names or the backups of a service need a secret or config.
 #[must_use]
-pub fn uses_file(spec: &ServiceSpec, file: &StoredFile) -> bool {
-    let kind = file.spec.kind;
-    let name = &file.spec.name;
+pub fn uses_file(service: &Service, file: &StoredFile) -> bool {
+    let (spec, kind, name) = (&service.spec, file.spec.kind, &file.spec.name);
     spec.task.container.files.iter().any(|used| used.id == file.id)
         || hosts::uses_file(spec, kind, name)
-        || backup::uses_file(&spec.labels, kind, name)
+        || kind == FileKind::Secret && backup::used_secret(service) == Some(name)
 }
 
 #[cfg(test)]
 mod tests {
-    use skep_types::spec::Labels;
-
     use super::*;
 
     fn labels(pairs: &[(&str, &str)]) -> Labels {

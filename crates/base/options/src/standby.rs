@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use skep_types::object::Service;
 use skep_types::spec::{Labels, MountKind, ServiceMode, ServiceSpec};
 use skep_types::standby::CopyTimes;
 use skep_types::volume::on_node;
@@ -37,6 +38,12 @@ pub const MAX_AGE: &str = "skep.volume.max-age";
 #[must_use]
 pub fn is_requested(service: &Labels) -> bool {
     service.get(COPIES).is_some_and(|copies| copies.trim() == "2")
+}
+
+/// True if a service has standbys, by its labels or by the settings of the swarm.
+#[must_use]
+pub fn is_wanted(service: &Service) -> bool {
+    is_requested(&service.spec.labels) || service.given(COPIES).is_some()
 }
 
 /// Returns the age that the copies of a service with these labels should not exceed.

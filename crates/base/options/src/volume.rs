@@ -29,7 +29,9 @@ pub fn requests_protection(service: &Labels) -> bool {
 pub fn wait(service: &Service) -> Option<Duration> {
     let labels = &service.spec.labels;
     let has_records = || !recorded_names(service, &service.spec.task.container, 1).is_empty();
-    volume_wait(labels).or_else(|| (!requests_protection(labels) && !has_records()).then_some(REPLICA_WAIT))
+    volume_wait(labels).or_else(|| {
+        (!requests_protection(labels) && service.given(backup::BACKUP).is_none() && !has_records()).then_some(REPLICA_WAIT)
+    })
 }
 
 /// True if the volumes of a service are required: its tasks never start without their files.

@@ -95,9 +95,6 @@ pub struct DeployStep {
     pub revision: u64,
     /// The service runs to completion at each change, so its effect cannot be taken back.
     pub is_job: bool,
-    /// The step is done when the service has its spec, whatever its tasks do.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub is_immediate: bool,
     /// Current state.
     pub state: StepState,
     /// Time at which it reached this state.

@@ -56,6 +56,7 @@ pub mod page;
 pub mod path;
 pub mod pem;
 pub mod program;
+pub mod protection;
 pub mod reason;
 pub mod recovery;
 pub mod reference;

@@ -302,6 +302,8 @@ pub enum Difference {
     Empty,
     /// The volume starts empty. The dumps of its service have this name.
     OnlyDumps(String),
+    /// The service stays stopped, because the volume with this name would start empty.
+    Stopped(String),
     /// The node with this name has other files under the name of the volume, and they are used.
     OtherFiles(String),
     /// The service loses this constraint, which no node meets.

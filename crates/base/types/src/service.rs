@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::backup::BackupSchedule;
 use crate::moving::VolumeMove;
 use crate::object::{Meta, TaskState};
+use crate::protection::SwarmProtection;
 use crate::scale::ScaleStatus;
 use crate::schedule::JobSchedule;
 use crate::spec::{PortConfig, ServiceMode, ServiceSpec};
@@ -131,7 +132,10 @@ pub struct Service {
     /// The latest move of volumes to another node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volume_move: Option<Box<VolumeMove>>,
-    /// State of the scheduled backups. `None` if the service has none.
+    /// The standbys and backups that the settings of the swarm give it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub protection: Option<Box<SwarmProtection>>,
+    /// State of the scheduled backups. `None` if it makes none, for example because another service backs up its volumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<Box<BackupSchedule>>,
     /// Copies of the tasks' volumes on other nodes, at most one for each slot.
@@ -163,6 +167,7 @@ impl Service {
             volume_nodes: Vec::new(),
             rebalance: None,
             volume_move: None,
+            protection: None,
             backup: None,
             standbys: Vec::new(),
             failovers: Vec::new(),

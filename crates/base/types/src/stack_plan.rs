@@ -27,8 +27,6 @@ pub enum StackGoal {
         /// Services that were added later are removed.
         prunes: bool,
     },
-    /// The present one, with the standbys and backups that the settings of the swarm give it.
-    Protected,
     /// No services, networks, secrets and configs. Volumes stay.
     Removed,
 }
@@ -288,6 +286,8 @@ pub enum Question {
     UnknownSpec,
     /// It loses a label that protects it.
     Unprotected(Protection),
+    /// It loses the standby or the backups that the swarm gives it, for this reason.
+    LeftOut(Protection, String),
     /// This path had a volume without a name, and gets a named one.
     NamedVolume(String),
     /// The same for a volume that the image declares.

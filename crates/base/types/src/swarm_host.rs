@@ -78,6 +78,14 @@ pub fn carrier_name(id: ServiceId) -> String {
     format!("{CARRIER}{id}")
 }
 
+impl ServiceSpec {
+    /// True for the job of a container, and for a carrier.
+    #[must_use]
+    pub fn is_hidden(&self) -> bool {
+        ServiceKind::of(&self.name) != ServiceKind::Service
+    }
+}
+
 impl Service {
     /// Returns its kind.
     #[must_use]
@@ -85,10 +93,10 @@ impl Service {
         ServiceKind::of(&self.spec.name)
     }
 
-    /// True for the job of a container, and for a carrier.
+    /// See [`ServiceSpec::is_hidden`].
     #[must_use]
     pub fn is_hidden(&self) -> bool {
-        self.kind() != ServiceKind::Service
+        self.spec.is_hidden()
     }
 
     /// True for [`ServiceKind::Carrier`].

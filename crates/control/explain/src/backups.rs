@@ -1,9 +1,10 @@
 //! Scheduled backups of a service: the last one, the next one, and failures.
 
 use serde_json::Value;
-use skep_options::backup::{BACKUP, DUMP, ZONE};
+use skep_options::backup::{BACKUP, DUMP, TO, ZONE};
 use skep_units::date::{Moment, parse};
 
+use crate::protection::{given, option};
 use crate::schedule::next_time;
 use crate::{ago, text};
 
@@ -52,15 +53,15 @@ fn line(name: &str, item: &Value, now: Moment) -> String {
     format!("  Backup of {name}: {last}{state}")
 }
 
-/// Returns what the containers of a service can write to and its backups do not contain. `spec` is that of the service. With a dump,
-/// the user has chosen the content.
+/// Returns what the containers of a service can write to and its backups do not contain. With a dump, the user has chosen the
+/// content.
 #[must_use]
-pub fn not_backed_up(spec: &Value) -> Vec<String> {
-    let has = |label: &str| spec["Labels"][label].as_str().is_some_and(|value| !value.trim().is_empty());
+pub fn not_backed_up(service: &Value) -> Vec<String> {
+    let has = |label: &str| option(service, label).is_some_and(|value| !value.trim().is_empty());
     if !has(BACKUP) || has(DUMP) {
         return Vec::new();
     }
-    let mounts = spec.pointer("/TaskTemplate/ContainerSpec/Mounts").and_then(Value::as_array).into_iter().flatten();
+    let mounts = service.pointer("/Spec/TaskTemplate/ContainerSpec/Mounts").and_then(Value::as_array).into_iter().flatten();
     mounts.filter(|mount| mount["ReadOnly"] != true).filter_map(uncovered).collect()
 }
 
@@ -84,18 +85,15 @@ fn uncovered(mount: &Value) -> Option<String> {
     Some(format!("{target} {cause}"))
 }
 
-/// Says that a service has no backup until its first time. Only `skep up` makes one at once: it has asked whether an empty volume should be
-/// restored instead, whose backup would otherwise become the latest one.
+/// Says that a service has no backup until its first time. An empty volume may be about to be restored, and its backup would become the latest
+/// one.
 #[must_use]
 pub fn first_backup(service: &Value) -> Option<String> {
     let mounts = service.pointer("/Spec/TaskTemplate/ContainerSpec/Mounts")?.as_array()?;
     let is_backed_up = |mount: &&Value| mount["Type"] == "volume" && mount["ReadOnly"] != true && uncovered(mount).is_none();
     let volume = mounts.iter().filter(is_backed_up).map(|mount| text(mount, "/Source")).find(|name| !name.contains("{{"))?;
-    let labels = serde_json::from_value(service["Spec"]["Labels"].clone()).unwrap_or_default();
-    // The managers make the first backup for the settings of the swarm at once.
-    let is_protected = [skep_options::backup::BACKUP, skep_options::backup::TO]
-        .iter()
-        .any(|label| skep_options::protect::has_added(&labels, label));
+    // The managers make the first backup for the settings of the swarm without a request.
+    let is_protected = [BACKUP, TO].iter().any(|label| given(service, label).is_some());
     let is_waiting = !is_protected && service["Backup"].is_object() && items(service).next().is_none();
     is_waiting
         .then(|| format!("{volume} has no backup before the first scheduled one. To make one now: skep volume backup {volume}"))
@@ -107,9 +105,9 @@ pub(crate) fn lines(service: &Value, now: Moment) -> Vec<String> {
         return Vec::new();
     }
     let mut lines: Vec<String> = items(service).map(|(name, item)| line(name, item, now)).collect();
-    lines.extend(not_backed_up(&service["Spec"]).iter().map(|text| format!("  Not in the backups: {text}")));
+    lines.extend(not_backed_up(service).iter().map(|text| format!("  Not in the backups: {text}")));
     lines.extend(first_backup(service).map(|text| format!("  {text}")));
-    let zone = service["Spec"]["Labels"][ZONE].as_str().unwrap_or("UTC");
+    let zone = option(service, ZONE).unwrap_or("UTC");
     // After a failure, the next attempt has its own time.
     if items(service).next().is_none() || items(service).any(|(_, item)| item["NextAttempt"].is_null()) {
         lines.extend(next_time(text(service, "/Backup/NextRun"), zone, now).map(|next| format!("  Next backup {next}")));
@@ -137,18 +135,16 @@ mod tests {
             {"Type": "tmpfs", "Target": "/tmp"},
         ]);
         let mut spec = json!({"Labels": {BACKUP: "@daily"}, "TaskTemplate": {"ContainerSpec": {"Mounts": mounts}}});
-        let found = not_backed_up(&spec);
+        let found = not_backed_up(&json!({"Spec": spec}));
         let targets: Vec<&str> = found.iter().filter_map(|text| text.split(' ').next()).collect();
         assert_eq!(targets, ["/uploads", "/anonymous", "/nas"]);
         let why = lines(&json!({"Spec": spec, "Backup": {}}), 0);
         assert!(why[0].starts_with("  Not in the backups: /uploads is a bind mount of /srv/uploads"), "{why:?}");
         assert!(why[3].ends_with("To make one now: skep volume backup pg"), "{why:?}");
         assert_eq!(first_backup(&json!({"Spec": spec, "Backup": {"Volumes": {"pg": {}}}})), None);
-        let mut protected = spec.clone();
-        protected["Labels"][skep_options::protect::ADDED] = skep_options::backup::TO.into();
-        assert_eq!(first_backup(&json!({"Spec": protected, "Backup": {}})), None);
+        assert_eq!(first_backup(&json!({"Spec": spec, "Protection": {"Labels": {TO: "/nas"}}, "Backup": {}})), None);
         spec["Labels"][DUMP] = "pg_dump".into();
-        assert_eq!(not_backed_up(&spec), [""; 0]);
+        assert_eq!(not_backed_up(&json!({"Spec": spec})), [""; 0]);
     }
 
     #[test]

@@ -270,6 +270,7 @@ pub fn service(service: &Value, tasks: &[Value], swarm: Swarm<'_>, names: &Names
     }
     out.extend(volumes::own_files(service, names));
     out.extend(backups::lines(service, now));
+    out.extend(crate::protection::lacks(service).into_iter().map(|line| format!("  {line}")));
     // Tasks that failed before they were started keep their slot until the restart delay is over.
     let again = tasks.iter().filter(|t| !is_active(t) && text(t, "/DesiredState") == "ready").map(|t| name(t, names));
     let again: Vec<String> = again.collect();

@@ -6,6 +6,7 @@ use serde_json::Value;
 use skep_own_api::forecast::{Forecast, TaskEffect};
 use skep_own_api::swarm::{LossProblem, NodeLoss};
 
+use crate::protection::{no_standby, option};
 use crate::{Names, slot_volumes, standby, text};
 
 /// Managers that tolerate the loss of one.
@@ -276,16 +277,10 @@ fn waiting(forecast: &Forecast, (node, hostname): (&str, &str), services: &ById<
         } else if let Some(service) = service.filter(|service| crate::has_own_volume(&service["Spec"]))
             && forecast.waits.iter().any(|row| row.service_id() == *id && row.needs_files)
         {
-            let remedy = match service["Spec"]["Labels"][skep_options::standby::COPIES].as_str().map(str::trim) {
-                None if service["Spec"]["Labels"][skep_options::protect::ADDED].is_string() => {
-                    "It has backups, but cannot have a standby: skep protect names the reason"
-                }
-                None if service["Spec"]["TaskTemplate"]["ContainerSpec"]["Labels"][skep_types::history::COMPOSE_LABEL]
-                    .is_string() =>
-                {
-                    "For a standby, add the label skep.volume.copies: 2, or run skep protect"
-                }
-                None | Some("1") => "For a standby, add the label skep.volume.copies: 2",
+            let lack = no_standby(service).map(|cause| format!("It gets no standby: {cause}"));
+            let remedy = match option(service, skep_options::standby::COPIES).map(str::trim) {
+                None => lack.as_deref().unwrap_or("For a standby, add the label skep.volume.copies: 2, or run skep protect"),
+                Some("1") => "For a standby, add the label skep.volume.copies: 2",
                 _ if standby::protected(service, node) > 0 => "The node of its standby could not run it",
                 _ if service["Standbys"].is_null() => "It has no standby yet, which needs a second node that can run it",
                 _ => "Its standby is not up to date",

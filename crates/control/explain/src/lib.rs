@@ -12,6 +12,7 @@ mod labels;
 mod many;
 mod names;
 mod problems;
+pub mod protection;
 pub mod recovery;
 mod scale;
 mod schedule;

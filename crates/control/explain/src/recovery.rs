@@ -12,6 +12,7 @@ pub fn difference(name: &str, difference: &Difference) -> String {
                 "{name} starts empty. If its service has made a dump, load that from skep volume restore {dumps} --to DIRECTORY"
             )
         }
+        Difference::Stopped(volume) => format!("{name} stays stopped, because it would run without the files of {volume}"),
         Difference::OtherFiles(node) => format!(
             "{name} keeps the files that it has on {node}, and gets none from its backups. If they are old or from a rehearsal, remove them first with skep volume rm {name}"
         ),

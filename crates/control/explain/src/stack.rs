@@ -41,6 +41,8 @@ pub fn question(name: &str, question: &Question) -> String {
         Question::OtherMode => format!("{name} stops, and is created again with another mode"),
         Question::StopsMigration => format!("{name} is still running, and will be stopped before its end"),
         Question::UnknownSpec => format!("{name} is not rolled back, because its settings at that time are no longer known"),
+        Question::LeftOut(Protection::Backups, cause) => format!("{name} will get no further backups: {cause}"),
+        Question::LeftOut(_, cause) => format!("{name} will lose its standby: {cause}"),
         Question::Unprotected(protection) => {
             let effect = match protection {
                 Protection::Login => "it will need no login",
@@ -146,11 +148,8 @@ pub fn placement(cause: &PlacementCause) -> String {
             format!("has {} of {node} as the volume {}", directory.path, directory.volume)
         }
         PlacementCause::Bind(path, cause) => format!("{path} can have neither a standby nor backups: {}", unfit(*cause)),
-        PlacementCause::NoStandby(None) => {
-            "gets no standby: a constraint, a path, a device or the network of its node keeps its volumes there".to_owned()
-        }
-        PlacementCause::NoStandby(Some(error)) => format!("gets no standby: {error}"),
-        PlacementCause::NoBackups(error) => format!("gets no backups: {error}"),
+        PlacementCause::NoStandby(cause) => format!("gets no standby: {cause}"),
+        PlacementCause::NoBackups(cause) => format!("gets no backups: {cause}"),
     }
 }
 

@@ -7,6 +7,7 @@ use skep_options::standby::COPIES;
 use skep_types::volume_record::{MAX_SLOT, slot_numbers};
 use skep_units::date::{Moment, parse, split};
 
+use crate::protection::option;
 use crate::scale::clock;
 use crate::{Names, fit, is_asleep, listed, slot_volumes, text};
 
@@ -21,9 +22,9 @@ pub(crate) fn rows<'a>(service: &'a Value, key: &str) -> impl DoubleEndedIterato
     service[key].as_array().into_iter().flatten()
 }
 
-/// True if the labels of a service request standbys.
+/// True if a service should have standbys.
 pub(crate) fn is_requested(service: &Value) -> bool {
-    service["Spec"]["Labels"][COPIES].as_str().is_some_and(|copies| copies.trim() == "2")
+    option(service, COPIES).is_some_and(|copies| copies.trim() == "2")
 }
 
 /// Returns the number of slots that should have a standby.

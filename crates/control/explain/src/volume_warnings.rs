@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use skep_options::ServiceOptions;
-use skep_options::standby::{MAX_AGE, is_requested, span};
+use skep_options::standby::{MAX_AGE, is_wanted, span};
 use skep_options::volume::{is_required, recorded_names};
 use skep_plan::constraint::fits_all;
 use skep_plan::moving::slot_volumes;
@@ -54,7 +54,7 @@ pub fn volume_warnings(
     });
     // A standby copies the files of one node, so tasks with their own files on several nodes cannot follow it.
     let pairs = others.iter().flat_map(|(other, names)| [(service, &own, *other), (*other, names, service)]);
-    let split = pairs.filter(|(first, ..)| is_requested(&first.spec.labels)).filter_map(|(first, copied, second)| {
+    let split = pairs.filter(|(first, ..)| is_wanted(first)).filter_map(|(first, copied, second)| {
         let following = recorded_names(second, &second.spec.task.container, 1);
         let volume = slot_volumes(second, 1).into_iter().find(|name| copied.contains(name) && !following.contains(name))?;
         let (first, second) = (&first.spec.name, &second.spec.name);
@@ -68,7 +68,7 @@ pub fn volume_warnings(
 
 /// Warns about a limit that a copy can exceed before its standby may take over.
 fn short_max_age(service: &Service) -> Option<String> {
-    let settings = *ServiceOptions::parse(&service.spec).standby()?;
+    let settings = *ServiceOptions::of(service).standby()?;
     let needed = settings.times.interval.saturating_add(TAKEOVER);
     (settings.max_age < needed).then(|| {
         let name = &service.spec.name;

@@ -12,6 +12,7 @@ use skep_types::volume::is_on_disk;
 use skep_types::volume_record::slot_name;
 use skep_units::date::Moment;
 
+use crate::protection::option;
 use crate::scale::clock;
 use crate::{Names, is_active, name, text};
 
@@ -90,8 +91,7 @@ pub(crate) fn remedy(remedy: &Value, service: &Value, names: &Names) -> Option<S
 /// Returns the way to backups that the managers do not know, because the service was created after them. A user must see it before the
 /// remedies that give up the files.
 pub(crate) fn earlier_backups(remedies: &[Value], service: &Value) -> Option<String> {
-    let labels = &service["Spec"]["Labels"];
-    let has_backups = labels[BACKUP].is_string() && labels[DUMP].is_null();
+    let has_backups = option(service, BACKUP).is_some() && option(service, DUMP).is_none();
     let volume = text(remedies.first().filter(|first| has_backups && first["Kind"] == "use")?, "/Volume");
     Some(format!(
         "    Earlier backups may exist. skep volume backups {volume} lists them, and skep volume restore {volume} uses the last one."

@@ -10,6 +10,7 @@ use futures_util::stream::FuturesUnordered;
 use skep_plan::backups::{
     BackupResult, advance, attempts, expected, finish, has_container, is_being_replaced, note_in_records, pending, sources,
 };
+use skep_plan::protection::reconcile;
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::backup::{BackupAttempt, BackupOrder, ContainerCommand};
 use skep_types::control::{Code, ControlError};
@@ -34,10 +35,30 @@ const SILENCE: Duration = Duration::from_secs(300);
 /// Delay after a failed write, for example without a quorum.
 const RETRY: Duration = Duration::from_secs(1);
 
+/// Gives each service the protection of the swarm's settings, and each set of shared volumes a service that backs it up.
+pub(crate) async fn protect_all(shared: &Shared) -> Result<(), WriteError> {
+    let (store, now) = (shared.store(), shared.clock.now());
+    let outdated: Vec<ServiceId> =
+        store.services().filter(|service| reconcile(&store, service, now).is_some()).map(|service| service.id).collect();
+    drop(store);
+    for id in outdated {
+        shared.change_service(id, |service, store, now| reconcile(store, service, now)).await?;
+    }
+    Ok(())
+}
+
 /// Makes all scheduled backups while this manager is the leader.
 pub(crate) async fn run(shared: &Arc<Shared>) {
     let (mut running, mut known) = (FuturesUnordered::new(), BTreeSet::new());
+    let mut protected = None;
     loop {
+        let applied = shared.store().applied();
+        if protected != Some(applied) {
+            match protect_all(shared).await {
+                Ok(()) => protected = Some(applied),
+                Err(error) => tracing::warn!(%error, "backups: cannot store the protection of a service; trying again"),
+            }
+        }
         for id in pending(&shared.store(), shared.clock.now()) {
             let advance = |service: &Service, store: &Store, now: Time| {
                 advance(store, service, now, &mut || shared.clock.new_id()).inspect(|next| log_begin(service, next))

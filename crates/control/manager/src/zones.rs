@@ -7,7 +7,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use jiff::tz::{Offset, TimeZone, db};
 use skep_options::SCHEDULE_ZONE;
-use skep_options::backup::ZONE;
+use skep_options::backup::{Backup, ZONE};
 use skep_options::schedule::Schedule;
 use skep_plan::backups;
 use skep_plan::schedule::with_zone;
@@ -99,12 +99,12 @@ pub(crate) fn changes_of(
 /// Returns a service with the present changes of its time zone. `None` if they are the same. A zone that is missing in the leader's
 /// database keeps its stored changes.
 fn refreshed(store: &Store, old: &Service, zones: &dyn TimeZones, now: Time) -> Option<Service> {
-    if old.backup.is_some() {
-        let settings = store.options(old.id).backup()?;
-        return backups::with_zone(old, settings, changes_of(zones, ZONE, settings.zone(), now).ok()?, now);
-    }
-    let settings = store.options(old.id).schedule()?;
-    with_zone(old, settings, changes_for(zones, settings, now).ok()?, now)
+    let options = store.options(old.id);
+    let of_backups =
+        |settings: &Backup| backups::with_zone(old, settings, changes_of(zones, ZONE, settings.zone(), now).ok()?, now);
+    let saved = options.backup().and_then(of_backups);
+    let of_runs = |settings| with_zone(saved.as_ref().unwrap_or(old), settings, changes_for(zones, settings, now).ok()?, now);
+    options.schedule().and_then(of_runs).or(saved)
 }
 
 /// Stores the time zones of all jobs and backups again if they have changed: with a new year, an update of the database, or another leader.

@@ -11,6 +11,7 @@
 //! [`pending`] finds the services for which there is something to decide, [`advance`] decides, and [`finish`] records the result of an
 //! attempt. A service can have several backups: one for each volume. One attempt makes those of a group ([`sources`]).
 
+mod makers;
 mod named;
 mod records;
 mod request;
@@ -24,18 +25,18 @@ use std::time::Duration;
 
 use skep_options::backup::{BACKUP, Backup, TO};
 use skep_options::calendar::offset_at;
-use skep_options::protect;
 use skep_state::{ServiceTag, Store};
 use skep_types::backup::{BackupAttempt, BackupCheck, BackupFailure, BackupItem, BackupSchedule, LastBackup};
-use skep_types::history::STACK_LABEL;
+use skep_types::history::{COMPOSE_LABEL, STACK_LABEL};
 use skep_types::object::{Node, NodeState, Service, SlotKey, Task, TaskState};
 use skep_types::schedule::{NextRun, OffsetChange};
-use skep_types::spec::{Availability, Labels, ServiceMode};
+use skep_types::spec::{Availability, ServiceMode};
 use skep_types::stored_backup::{BackupInfo, StoredBackup};
 use skep_types::{MoveId, ServiceId, Time};
 use skep_units::text::brief;
 
 use crate::{moving, slot, volume};
+pub(crate) use makers::is_maker;
 pub use named::{TargetContent, names_in};
 pub use records::{expected, note_in_records};
 pub use request::{Requested, request};
@@ -52,6 +53,9 @@ const WRONG_CLOCK: Duration = Duration::from_secs(3600);
 /// Time after its start in which a task may still create its files. A database does not start from a backup of that state, and its health
 /// check may already pass.
 const SETTLING: Duration = Duration::from_secs(300);
+/// Time until the first backup of a new service that `skep up` has not deployed. No client has asked its user whether a backup should be
+/// restored first, which would no longer be the latest one.
+const TIME_TO_RESTORE: Duration = Duration::from_secs(3600);
 /// Max length of an error in characters.
 const MAX_ERROR: usize = 300;
 /// Start of the warning after a check that has found no backup.
@@ -76,11 +80,6 @@ fn plan_next(state: &mut BackupSchedule, settings: &Backup, decided: Option<Time
     state.next = settings.next(&state.zone, from);
 }
 
-/// The options for backups among the labels of a service.
-fn options(labels: &Labels) -> impl Iterator<Item = (&String, &String)> {
-    labels.iter().filter(|(key, _)| key.starts_with(BACKUP))
-}
-
 /// Sets the state of a service that was created or has a new spec. `zone` contains the changes of its time zone.
 /// `store` has the service as it was before an update.
 pub fn revise(
@@ -91,7 +90,7 @@ pub fn revise(
     zone: Vec<OffsetChange>,
     now: Time,
 ) {
-    let Some(settings) = settings else {
+    let Some(settings) = settings.filter(|settings| is_maker(store, service, settings)) else {
         service.backup = None;
         return;
     };
@@ -99,8 +98,8 @@ pub fn revise(
     // The state for another target is dropped, which also ends its attempts.
     let known = known.filter(|(known, _)| (&known.to, &known.dump) == (&settings.to, &settings.dump));
     let is_new = known.is_none();
+    let has_changed = known.as_ref().is_none_or(|(known, _)| *known != settings);
     let mut state = known.map(|(_, state)| state).unwrap_or_default();
-    let has_changed = old.is_none_or(|old| !options(&old.spec.labels).eq(options(&service.spec.labels)));
     if has_changed || state.zone != zone || state.next.is_none() {
         state.zone = zone;
         plan_next(&mut state, settings, None, now);
@@ -123,9 +122,9 @@ pub fn revise(
     service.backup = Some(Box::new(state));
 }
 
-/// Sets the state of a service that the planner returns to its previous spec. The planner has no database of time zones, so the leader
-/// adds the changes of another zone afterwards: see [`without_zone`].
-pub(crate) fn roll_back(store: &Store, settings: Option<&Backup>, updated: &Service, service: &mut Service, now: Time) {
+/// Sets the state of a service whose settings change without a request. Decisions have no database of time zones, so the leader adds the
+/// changes of another zone afterwards: see [`without_zone`].
+pub(crate) fn follow(store: &Store, settings: Option<&Backup>, updated: &Service, service: &mut Service, now: Time) {
     let has_same_zone = store.options(updated.id).backup().and_then(Backup::zone) == settings.and_then(Backup::zone);
     let zone = match &updated.backup {
         Some(state) if has_same_zone => state.zone.clone(),
@@ -205,7 +204,7 @@ pub fn has_container(source: &Source) -> bool {
 
 /// True if a service has backups through the settings of the swarm. These promise one from the start.
 fn is_protected(service: &Service) -> bool {
-    [BACKUP, TO].iter().any(|label| protect::has_added(&service.spec.labels, label))
+    [BACKUP, TO].iter().any(|label| service.given(label).is_some())
 }
 
 /// Returns the time at which a first backup is repeated, because its task had just started.
@@ -220,8 +219,13 @@ fn repeat_at(store: &Store, service: &Service, settings: &Backup, name: &str, be
 }
 
 /// True if the first backup of a volume is due now, because there are files.
-fn awaits_first(store: &Store, service: &Service, state: &BackupSchedule) -> bool {
-    let Some(settings) = store.options(service.id).backup().filter(|_| is_protected(service)) else { return false };
+fn awaits_first(store: &Store, service: &Service, state: &BackupSchedule, now: Time) -> bool {
+    let created = service.meta.created_at;
+    let is_due = service.spec.task.container.labels.contains_key(COMPOSE_LABEL)
+        || created.unix_seconds() <= crate::recovery::named_at(store)
+        || now.since(created) >= TIME_TO_RESTORE;
+    let Some(settings) = store.options(service.id).backup().filter(|_| is_due && is_protected(service)) else { return false };
+    let has_files = if service.spec.mode.is_job() { TaskState::Complete } else { TaskState::Running };
     let sources = sources(store, service, settings);
     // No task starts on such a node, so its files are complete.
     let is_closed = |node: &Arc<Node>| node.spec.availability != Availability::Active;
@@ -229,7 +233,7 @@ fn awaits_first(store: &Store, service: &Service, state: &BackupSchedule) -> boo
         |source: &Source| source.node.and_then(|id| store.node(id)).is_some_and(is_closed) && !has_container(source);
     sources.keys().any(|name| !state.items.contains_key(name))
         && (service.spec.mode.is_stopped()
-            || store.tasks_of_service(service.id).any(|task| task.status.state == TaskState::Running)
+            || store.tasks_of_service(service.id).any(|task| task.status.state == has_files)
             || (settings.dump.is_none() && sources.values().all(is_parked)))
 }
 
@@ -246,7 +250,7 @@ pub fn pending(store: &Store, now: Time) -> Vec<ServiceId> {
         let waiting = state.items.values().filter(|item| waits(item, now)).filter_map(|item| item.due);
         let becomes_overdue = |item: &&BackupItem| !item.is_overdue && item.overdue_at.is_some_and(|at| at <= now);
         let overdue = state.items.values().filter(becomes_overdue).filter_map(|item| item.overdue_at);
-        let is_urgent = has_woken(store, service, state) || awaits_first(store, service, state);
+        let is_urgent = has_woken(store, service, state) || awaits_first(store, service, state, now);
         let since = waiting.chain(next).chain(overdue).chain(is_urgent.then_some(now)).min()?;
         Some((since, service.spec.labels.get(STACK_LABEL).cloned(), service.id))
     };
@@ -275,7 +279,7 @@ pub fn advance(store: &Store, service: &Service, now: Time, ids: &mut dyn FnMut(
         let idle = sources.get(name).and_then(|source| idle_generation(store, service, name, source));
         item.unchanged = item.unchanged.filter(|generation| idle == Some(*generation));
     }
-    if awaits_first(store, service, &state) {
+    if awaits_first(store, service, &state, now) {
         // Volumes are restored together, so the others get one too.
         for name in sources.keys() {
             state.items.entry(name.clone()).or_default().due.get_or_insert(now);

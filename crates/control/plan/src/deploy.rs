@@ -306,8 +306,7 @@ fn apply_step(step: &mut DeployStep, writer: &mut dyn ServiceWriter, now: Time) 
     let service = writer.tables().service_by_name(&step.service);
     step.revision = service.map_or(0, |service| service.revision);
     let is_done = service.is_none_or(|service| {
-        step.is_immediate
-            || step.change == StepChange::Keep && readiness::of_service(writer.tables(), service, now) <= Readiness::Stable
+        step.change == StepChange::Keep && readiness::of_service(writer.tables(), service, now) <= Readiness::Stable
     });
     set_state(step, if is_done { StepState::Done } else { StepState::Applied }, now);
     Ok(())

@@ -130,7 +130,7 @@ fn is_network_used(store: &Store, id: NetworkId) -> bool {
 }
 
 fn is_file_used(store: &Store, file: &StoredFile) -> bool {
-    store.services_naming(file).any(|service| uses_file(&service.spec, file))
+    store.services_naming(file).any(|service| uses_file(service, file))
 }
 
 #[cfg(test)]

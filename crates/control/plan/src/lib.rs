@@ -42,6 +42,7 @@ mod layer;
 pub mod moving;
 mod node_down;
 mod placement;
+pub mod protection;
 mod reaper;
 pub mod rebalance;
 pub mod recovery;

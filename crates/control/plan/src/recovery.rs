@@ -8,6 +8,7 @@
 //! A new swarm is a rehearsal until its last step, so a recovery that is interrupted writes nothing to the target.
 
 mod confine;
+mod empty;
 mod nodes;
 mod objects;
 mod restore;
@@ -26,6 +27,7 @@ use skep_types::stored_backup::BackupInfo;
 use skep_types::{ClusterId, OriginId, Time};
 
 pub use self::confine::confined;
+pub use self::empty::stop_empty;
 pub use self::objects::write;
 pub use self::restore::plan;
 pub use self::save::{images, is_deploying, save};

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! files ─► nodes ─► defaults ─┐
-//!                             ├─► protection ─► networks ─► secrets and configs ─► services ─► questions
+//!                             ├─► networks ─► secrets and configs ─► services ─► questions
 //! version ─► select ──────────┘
 //! ```
 
@@ -13,7 +13,6 @@ mod defaults;
 mod effects;
 mod files;
 mod networks;
-mod protection;
 mod questions;
 mod removal;
 mod rollback;
@@ -21,25 +20,24 @@ mod ties;
 pub mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use skep_state::Store;
 use skep_types::object::{Service, TaskState};
 use skep_types::spec::RestartCondition;
 use skep_types::stack::{STOPPED_LABEL, Stack};
 use skep_types::stack_plan::{
-    Notice, Question, ServiceAction, ServicePlan, StackGoal, StackPlan, StackService, StackSpec, TaskEffects,
+    Notice, PlacementCause, Question, ServiceAction, ServicePlan, StackGoal, StackPlan, StackService, StackSpec, TaskEffects,
 };
 
 pub use self::backups::{NewVolumes, new_volumes};
 pub(crate) use self::defaults::is_server;
 pub use self::effects::add_effects;
 pub use self::files::named_by;
-pub(crate) use self::protection::completed;
-pub use self::protection::only_protects;
 pub use self::questions::{label_of, read_only_volumes, risky_returns};
+pub(crate) use self::ties::host_need;
 pub use self::ties::simulate_adoption;
 use crate::deploy::{is_between_attempts, runs_at_each_update};
+use crate::protection;
 
 /// Returns the changes that bring a stack to its goal. `history` reads the versions that must stay usable, which few plans need.
 ///
@@ -55,15 +53,8 @@ pub fn plan(
     match goal {
         StackGoal::Files(spec) => {
             let mut services = [&spec.services[..], &spec.unselected].concat();
-            let mut heirs = Vec::new();
             if let Some(facts) = &spec.facts {
                 ties::plan(store, facts, &mut services, spec.services.len(), &mut plan);
-                services.truncate(spec.services.len());
-                let stays = |other: &&Arc<Service>| {
-                    spec.kept.contains(&other.spec.name) && spec.services.iter().all(|one| one.spec.name != other.spec.name)
-                };
-                let others: Vec<_> = store.services_of_stack(name).filter(stays).collect();
-                heirs = protection::plan_beside(store, &mut services, &others, &mut plan);
             }
             services.truncate(spec.services.len());
             if !plan.unknown_paths.is_empty() || !plan.obstacles.is_empty() {
@@ -81,13 +72,6 @@ pub fn plan(
             }
             add_restarts(store, &services, &mut plan);
             protect_migrations(store, &mut plan);
-            plan_services(store, &heirs, &mut plan);
-        }
-        StackGoal::Protected => {
-            let deployed = |service: &Arc<Service>| StackService { spec: service.spec.clone(), ..StackService::default() };
-            let mut services: Vec<StackService> = store.services_of_stack(name).map(deployed).collect();
-            protection::plan(store, &mut services, &|spec| protection::is_of_up(store, spec), &mut plan);
-            plan_services(store, &services, &mut plan);
         }
         StackGoal::Removed => removal::plan(store, name, &mut plan),
         StackGoal::Version { history, target, prunes } => {
@@ -95,7 +79,6 @@ pub fn plan(
             networks::plan(store, &rollback::lost_networks(store, name, history, &services), &mut services, &mut plan);
             // The user cannot change the settings of an earlier version.
             plan.fixed.clear();
-            protection::plan(store, &mut services, &|spec| protection::is_of_up(store, spec), &mut plan);
             plan_services(store, &services, &mut plan);
             if !rollback::is_managed(history) {
                 // Docker's clients have deployed the stack, and they ask nothing about its specs.
@@ -105,11 +88,6 @@ pub fn plan(
     }
     backups::check_keepers(store, &mut plan);
     Ok(plan)
-}
-
-/// Gives the services of a stack the labels of this swarm's settings, in the place of those of another swarm.
-pub(crate) fn protect_again(store: &Store, services: &mut [StackService]) {
-    protection::plan(store, services, &|spec| protection::is_of_up(store, spec), &mut StackPlan::default());
 }
 
 /// True for a migration that has not ended, for example after a cancelled deploy. Without it, its data would stay half changed.
@@ -147,6 +125,11 @@ fn plan_others(store: &Store, stack: &str, spec: &StackSpec, plan: &mut StackPla
 fn plan_services(store: &Store, services: &[StackService], plan: &mut StackPlan) {
     for service in services {
         let mut spec = service.spec.clone();
+        skep_options::migrations::take_added(&mut spec.labels);
+        let given = protection::planned(store, &spec);
+        let backups = given.no_backups.clone().map(PlacementCause::NoBackups);
+        let causes = backups.into_iter().chain(given.no_standby.clone().map(PlacementCause::NoStandby));
+        plan.placements.extend(causes.map(|cause| (spec.name.clone(), cause)));
         let old = store.service_by_name(&spec.name).cloned();
         let mut action = ServiceAction::Create;
         if let Some(old) = &old {
@@ -157,7 +140,7 @@ fn plan_services(store: &Store, services: &[StackService], plan: &mut StackPlan)
             {
                 plan.notices.push((spec.name.clone(), Notice::Scaled { replicas, requested }));
             }
-            let mut questions = questions::of(&old.spec, &spec);
+            let mut questions = questions::of_service(old, &spec, &given);
             questions.retain(|question| !questions::is_same_directory(store, &plan.directories, question));
             plan.questions.extend(questions.into_iter().map(|question| (spec.name.clone(), question)));
             action = if old.spec.mode.as_str() != spec.mode.as_str() {

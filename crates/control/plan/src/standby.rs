@@ -13,8 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use skep_options::protect;
-use skep_options::standby::{COPIES, MAX_AGE, is_requested, span};
+use skep_options::standby::{COPIES, MAX_AGE, is_wanted, span};
 use skep_state::{ObjectKey, Op, Store, Transaction, VolumeChanges};
 use skep_types::object::{Node, NodeState, Service, SlotKey, Task, TaskState, VolumeHome};
 use skep_types::spec::{Availability, ServiceSpec};
@@ -108,7 +107,7 @@ fn has_lost_files(store: &Store, standby: &Standby) -> bool {
 /// a drain must not take the files along for that one alone. After a loss, some running services are better than none.
 pub(crate) fn left_behind(store: &Store, standby: &Standby) -> Option<String> {
     let mut users = volume::tied(store, standby.volumes.iter().cloned()).users;
-    users.retain(|user| is_requested(&user.service.spec.labels));
+    users.retain(|user| is_wanted(&user.service));
     unfit_user(store, &users, store.node(standby.node)?)
 }
 
@@ -521,7 +520,7 @@ pub fn advance(
 /// Returns the reason why a task of the service would not survive the loss of its node, for alerts. A first copy that is still being made
 /// is no problem.
 pub(crate) fn problem(store: &Store, service: &Service) -> Option<(Option<Time>, String)> {
-    if !is_requested(&service.spec.labels) {
+    if !is_wanted(service) {
         return None;
     }
     let text = slot::numbers(store, service).into_iter().find_map(|slot| {
@@ -530,7 +529,7 @@ pub(crate) fn problem(store: &Store, service: &Service) -> Option<(Option<Time>,
             let task = desired_task(store, service, slot).filter(|task| task.status.state == TaskState::Running)?;
             // The settings of the swarm also apply before it has a second node for the service.
             let is_possible = || store.nodes().any(|node| Some(node.id) != task.node && admits(&service.spec.task, node));
-            let is_expected = !protect::has_added(&service.spec.labels, COPIES) || is_possible();
+            let is_expected = service.given(COPIES).is_none() || is_possible();
             return is_expected.then(|| format!("{} has no standby: no other node can run it and take its files", task.name()));
         };
         let node = name(store, standby.node);

@@ -183,7 +183,7 @@ impl Store {
         service.meta = stamp(old.as_ref().map(|o| o.meta), version, time);
         let services = &self.services;
         let name_of = |id| services.get(&id).map(|s| s.spec.name.clone()).unwrap_or_default();
-        let options = ServiceOptions::parse(&service.spec);
+        let options = ServiceOptions::of(&service);
         self.index.check_service(&service, &options, name_of)?;
         if let Some(old) = &old {
             self.index.remove_service(old);
@@ -318,7 +318,7 @@ impl Store {
             }
             Some(Change::Service { id, old, new }) => {
                 new.iter().for_each(|s| self.index.remove_service(s));
-                old.iter().for_each(|s| self.index.add_service(s, ServiceOptions::parse(&s.spec)));
+                old.iter().for_each(|s| self.index.add_service(s, ServiceOptions::of(s)));
                 set(&mut self.services, id, old);
             }
             Some(Change::Network { id, old, new }) => {

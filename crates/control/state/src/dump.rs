@@ -157,7 +157,7 @@ impl Store {
         }
         for x in dump.services {
             let x = fields.read(x, |x| ObjectKey::Service(x.id))?;
-            let options = ServiceOptions::parse(&x.spec);
+            let options = ServiceOptions::of(&x);
             store.index.check_service(&x, &options, |_| String::new())?;
             store.index.add_service(&x, options);
             store.services.insert(x.id, x);

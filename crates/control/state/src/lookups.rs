@@ -107,7 +107,7 @@ impl ServiceTag {
             skep_options::follows_jobs(labels).then_some(Self::Follower),
             (skep_options::rebalances(labels) || service.rebalance.is_some()).then_some(Self::Rebalanced),
             service.volume_move.as_ref().is_some_and(|volumes| !volumes.is_confirmed).then_some(Self::Moving),
-            (skep_options::standby::is_requested(labels) || !service.standbys.is_empty()).then_some(Self::Standbys),
+            (skep_options::standby::is_wanted(service) || !service.standbys.is_empty()).then_some(Self::Standbys),
             service.backup.is_some().then_some(Self::Backups),
             service.scale.is_some().then_some(Self::Scaled),
             labels.contains_key(skep_options::EXPIRES).then_some(Self::Expiring),
@@ -119,7 +119,7 @@ impl ServiceTag {
         let networks =
             spec.task.networks.iter().map(|network| network.target).chain(service.vips.iter().map(|vip| vip.network));
         let files = spec.task.container.files.iter().map(|file| Self::File(file.id));
-        let names = specs.flat_map(hosts::used_files).map(|(_, name)| name).chain(skep_options::backup::used_secret(labels));
+        let names = specs.flat_map(hosts::used_files).map(|(_, name)| name).chain(skep_options::backup::used_secret(service));
         let files = files.chain(names.map(|name| Self::FileName(name.to_owned())));
         tags.into_iter().flatten().chain(ports).chain(networks.map(Self::Network)).chain(files)
     }

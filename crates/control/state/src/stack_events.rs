@@ -25,7 +25,6 @@ fn event(deploy: &Deploy, time: Time) -> Option<Event> {
         DeployState::Succeeded => ("deploy", None),
         DeployState::Failed => ("deploy_fail", first_error(deploy)),
     };
-    let only_protects = deploy.steps.first().is_some_and(|step| step.is_immediate);
     let attributes = [
         ("name", deploy.stack.clone()),
         ("started", deploy.record.started.rfc3339()),
@@ -33,7 +32,6 @@ fn event(deploy: &Deploy, time: Time) -> Option<Event> {
         ("author", deploy.origin.author.clone()),
         ("commit", deploy.origin.commit.clone()),
         ("restores", deploy.origin.restores.map(|number| number.to_string()).unwrap_or_default()),
-        ("cause", if only_protects { "protect".to_owned() } else { String::new() }),
         ("error", error.unwrap_or_default().chars().take(MAX_ERROR).collect()),
     ];
     Some(stack_event(&deploy.stack, action, attributes, time))

@@ -100,7 +100,7 @@ impl Store {
         self.services.get(&id)
     }
 
-    /// Returns the parsed labels of a service. A service that does not exist has none.
+    /// Returns the parsed labels of a service, with the options that the swarm gives it. A service that does not exist has none.
     #[must_use]
     pub fn options(&self, id: ServiceId) -> &ServiceOptions {
         static NONE: ServiceOptions = ServiceOptions::NONE;

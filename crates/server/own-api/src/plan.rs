@@ -9,7 +9,7 @@ use crate::deploy::DeployView;
 use crate::history::RollbackBody;
 use crate::volumes::HostPath;
 
-/// The goal of a stack: its files, or else `Rollback`, `Protect` or `Remove`.
+/// The goal of a stack: its files, or else `Rollback` or `Remove`.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
 pub struct StackBody {
@@ -29,8 +29,6 @@ pub struct StackBody {
     pub files: Option<FilesBody>,
     /// The earlier version to return to.
     pub rollback: Option<RollbackBody>,
-    /// Gives the deployed services the standbys and backups of the swarm's settings.
-    pub protect: bool,
     /// Removes the stack. Its volumes stay.
     pub remove: bool,
     /// For `apply`: identifies the request when it is repeated.

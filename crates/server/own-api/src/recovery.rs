@@ -34,6 +34,8 @@ pub struct RecoveryView {
     pub stacks: BTreeMap<String, Vec<String>>,
     /// The missing volumes.
     pub volumes: Vec<MissingVolume>,
+    /// For `plan`: the missing services that stay stopped, because their volumes have no backups.
+    pub stopped: Vec<String>,
     /// Differences from the swarm in the backup.
     pub warnings: Vec<String>,
 }

@@ -1859,7 +1859,7 @@ var TARGETS = {
 };
 var nameOf = (service) => text(service.Spec["Name"]);
 function label(service, name) {
-	return text(at(service?.Spec, "Labels", name)).trim();
+	return text(at(service?.Spec, "Labels", name) ?? at(service, "Protection", "Labels", name)).trim();
 }
 function labelUsers(services, table) {
 	const found = new Map();

@@ -2468,7 +2468,7 @@ function rgb(r, g, b) {
 	if (Math.max(r, g, b) < 60) return 90;
 	return 90 + (r > half ? 1 : 0) + (g > half ? 2 : 0) + (b > half ? 4 : 0);
 }
-function apply$1(state, codes) {
+function apply(state, codes) {
 	let next = { ...state };
 	for (let i = 0; i < codes.length; i += 1) {
 		const code = codes[i] ?? 0;
@@ -2513,7 +2513,7 @@ function pieces(line) {
 			style: style(state)
 		});
 		from = match.index + match[0].length;
-		if (match[2] === "m") state = apply$1(state, (match[1] || "0").split(/[;:]/).map(Number));
+		if (match[2] === "m") state = apply(state, (match[1] || "0").split(/[;:]/).map(Number));
 		if (out.length >= MAX_PIECES) break;
 	}
 	if (from < line.length) out.push({
@@ -6730,7 +6730,7 @@ function NodeChoice(props) {
 	});
 }
 // src/volumes/follow.tsx
-var POLL$1 = 300;
+var POLL = 300;
 var PATIENCE = 3e4;
 var movePath = (volume) => `/skep/v1/volumes/${encodeURIComponent(volume)}/move`;
 function useFollower(closed) {
@@ -6767,7 +6767,7 @@ async function untilEnded(volume, id, signal, show) {
 			answered = performance.now();
 			show(move);
 		}
-		await new Promise((resolve) => setTimeout(resolve, POLL$1));
+		await new Promise((resolve) => setTimeout(resolve, POLL));
 	}
 }
 function Progress({ move }) {
@@ -7064,7 +7064,6 @@ function MoveDialog({ volume, node, close }) {
 }
 // src/volumes/protect.tsx
 var PREFIX = "com.skep.protect.";
-var POLL = 500;
 var MAX_WARNINGS = 2;
 function ProtectionNotice() {
 	const { value, error } = useProtection();
@@ -7086,7 +7085,7 @@ function ProtectionNotice() {
 			!IsProtected && a($, { children: [a("b", { children: "Protection is off." }), " Only services with their own labels have standbys and backups."] }),
 			IsProtected && a($, { children: [
 				a("b", { children: "Protection is on." }),
-				" The stacks of skep up get standbys",
+				" Services with volumes get standbys",
 				Target ? `, and nightly backups in ${Target}.` : ", but no backups."
 			] }),
 			Target && Time && a($, { children: [
@@ -7130,7 +7129,7 @@ function turnOn() {
 		label: "Protect",
 		outlasts: true,
 		command: skep("protect"),
-		children: a("p", { children: "Each volume and directory of a stack of skep up gets a copy on a second node, which takes over if the first one fails. This also applies to later stacks. A standby is not a backup." }),
+		children: a("p", { children: "Each volume gets a copy on a second node, which takes over if the first one fails. This also applies to later services. A standby is not a backup." }),
 		run: () => change(true)
 	});
 }
@@ -7178,11 +7177,7 @@ async function change(isOn) {
 		Labels: labels
 	});
 	refresh();
-	const failures = [];
-	const warnings = [];
-	for (const stack of new Set([...store.Services.values()].flatMap((s) => s.Stack ?? []))) await apply(stack, warnings).catch((error) => failures.push(`${stack}: ${error.message}`));
-	refresh();
-	if (failures.length > 0) throw new Error(`The swarm has the new setting, but these stacks keep their earlier one. When their services run, repeat skep protect${isOn ? "" : " --off"}. ${failures.join("; ")}`);
+	const warnings = (await get("/services")).flatMap(({ Spec, Protection }) => [...Protection?.NoBackups ? [`${Spec["Name"]} gets no backups: ${Protection.NoBackups}.`] : [], ...Protection?.NoStandby ? [`${Spec["Name"]} gets no standby: ${Protection.NoStandby}.`] : []]);
 	for (const name of secret && !isOn ? [secret, `${secret}-stacks`] : []) await call("DELETE", `/secrets/${encodeURIComponent(name)}`).catch(() => {});
 	const more = warnings.length > MAX_WARNINGS ? [`skep protect prints all ${warnings.length} warnings.`] : [];
 	toast([
@@ -7190,21 +7185,6 @@ async function change(isOn) {
 		...warnings.slice(0, MAX_WARNINGS),
 		...more
 	].join(" "));
-}
-async function apply(stack, warnings) {
-	const path = `/skep/v1/stacks/${encodeURIComponent(stack)}`;
-	const { Services } = await call("POST", `${path}/plan`, { Protect: true });
-	warnings.push(...Services.flatMap((s) => (s.Placement ?? []).map((line) => `${s.Name} ${line}.`)));
-	if (Services.every((s) => s.Change === "keep")) return;
-	let deploy = (await call("POST", `${path}/apply`, {
-		Protect: true,
-		Accepted: []
-	})).Deploy;
-	while (deploy && !deploy.EndedAt) {
-		await new Promise((resolve) => setTimeout(resolve, POLL));
-		deploy = await get(deployPath(stack));
-	}
-	if (deploy?.State === "failed") throw new Error(deploy.Errors.join("; "));
 }
 // src/volumes/restore.tsx
 var describe = (backup) => `${moment$1(seconds(backup.Time))} (${duration(now() - seconds(backup.Time))} ago, ${bytes(backup.Size)})`;
@@ -7601,15 +7581,9 @@ function VolumeScreen({ name }) {
 					children: [
 						"For scheduled backups, run ",
 						a("code", { children: "skep protect --to TARGET" }),
-						" if ",
-						a("code", { children: "skep up" }),
-						" has deployed its service. Give other services the labels ",
-						a("code", { children: "skep.backup" }),
-						", ",
-						a("code", { children: "skep.backup.to" }),
-						" and ",
-						a("code", { children: "skep.backup.secret" }),
-						"."
+						". If the swarm is protected, ",
+						a("code", { children: ["skep why ", volume.Services[0]] }),
+						" names the cause."
 					]
 				})
 			]

@@ -79,9 +79,9 @@ pub enum PlacementCause {
     Directory(String, PlannedDirectory),
     /// This path stays a bind mount.
     Bind(String, Unfit),
-    /// It gets no standby from the settings of the swarm. The text is the error of the label. Without one, it needs its node.
-    NoStandby(Option<String>),
-    /// It gets no backups from the settings of the swarm. The text is the error of the label.
+    /// It gets no standby from the settings of the swarm, for this reason.
+    NoStandby(String),
+    /// It gets no backups from them, for this reason.
     NoBackups(String),
 }
 

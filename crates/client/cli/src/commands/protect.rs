@@ -1,23 +1,20 @@
-//! `protect`: one setting of the swarm gives the stacks of `skep up` standbys and backups.
+//! `protect`: one setting of the swarm gives its services standbys and backups.
 
 pub(super) mod key;
 mod shared;
 
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use base64::Engine;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
+use skep_explain::protection::lacks;
 use skep_options::protect::{KEEP, NO_TARGET, SECRET, SINCE, TO, ZONE, stacks_secret};
 use skep_own_api::backups::Backup;
-use skep_own_api::plan::{PlannedChange, StackBody};
 use skep_own_api::recovery::RecoveryReport;
-use skep_types::history::{COMPOSE_LABEL, STACK_LABEL};
 use skep_types::path::is_system;
 
 use self::key::RecoveryKey;
-use super::stack::managed::ManagedDeploy;
 use super::up::{check_manager, run};
 use crate::app::{App, Failure};
 use crate::client::{ClientError, escape};
@@ -99,7 +96,6 @@ async fn protect(app: &App, matches: &Matches) -> Result<u8, Failure> {
     }
     let zone = matches.text("zone").or(labels[ZONE].as_str()).filter(|zone| !zone.is_empty() && *zone != "UTC");
     store_settings(app, &to, &secret, Some(zone.unwrap_or_default()), setting.is_some()).await?;
-    let services = apply_all(app, if to.is_empty() { "skep protect --off" } else { "skep protect" }).await?;
     if !old_secret.is_empty() && old_secret != secret {
         for name in [old_secret, &stacks_secret(old_secret)] {
             // A label of a service may name it.
@@ -109,38 +105,21 @@ async fn protect(app: &App, matches: &Matches) -> Result<u8, Failure> {
     if to.is_empty() {
         return print("This swarm is not protected\n").map(|()| 0);
     }
-    services.iter().filter_map(|service| left_out(&service["Spec"])).for_each(|line| warn(&line));
+    let services: Vec<Value> = app.client().await?.get_as("/services").await?;
+    for line in services.iter().flat_map(|service| paths_left_out(&service["Spec"]).into_iter().chain(lacks(service))) {
+        warn(&format!("WARNING: {line}"));
+    }
     if to == NO_TARGET {
-        print(
-            "Stacks deployed with skep up have standbys, but no backups. For those, run skep protect --to s3://BUCKET/PREFIX\n",
-        )?;
+        print("Services with volumes have standbys, but no backups. For those, run skep protect --to s3://BUCKET/PREFIX\n")?;
     } else {
         await_backup(app).await?;
         let zone = zone.unwrap_or("UTC");
         print(&format!(
-            "Stacks deployed with skep up have standbys, and backups in {to} each night at 03:00 {zone}, keeping {KEEP}.\n\
+            "Services with volumes have standbys, and backups in {to} each night at 03:00 {zone}, keeping {KEEP}.\n\
              Their volumes that have never had a backup get one at once. For others, run skep volume backup VOLUME.\n"
         ))?;
     }
     run(app, &["volume", "ls", "--swarm"]).await
-}
-
-/// Brings all stacks in line with the settings. Returns the services as they were. `again` is the command for another attempt.
-pub(super) async fn apply_all(app: &App, again: &str) -> Result<Vec<Value>, Failure> {
-    let services: Vec<Value> = app.client().await?.get_as("/services").await?;
-    let stacks: BTreeSet<&str> =
-        services.iter().filter_map(|service| service["Spec"]["Labels"][STACK_LABEL].as_str()).collect();
-    let mut failures = Vec::new();
-    for stack in stacks {
-        failures.extend(apply(app, stack).await.err());
-    }
-    if !failures.is_empty() {
-        failures.push(Failure::new(format!(
-            "The swarm has the new settings, but these stacks keep their earlier ones. When their services run, repeat {again}"
-        )));
-    }
-    Failure::all(failures)?;
-    Ok(services)
 }
 
 /// Waits until the target has the stacks.
@@ -224,40 +203,15 @@ async fn store_settings(app: &App, to: &str, secret: &str, zone: Option<&str>, i
     if spec == swarm["Spec"] { Ok(()) } else { super::swarm::send_spec(client, &swarm, &spec, "").await }
 }
 
-/// Brings a stack in line with the settings, and names what they leave out.
-async fn apply(app: &App, stack: &str) -> Result<(), Failure> {
-    let deploy = ManagedDeploy::of(app, stack).await?;
-    deploy.await_turn().await?;
-    let body = StackBody { protect: true, ..StackBody::default() };
-    let plan = deploy.plan(&body).await?;
-    for service in &plan.services {
-        service.placement.iter().for_each(|line| warn(&format!("WARNING: {} {line}", service.name)));
-    }
-    if plan.services.iter().all(|service| service.change == PlannedChange::Keep) {
-        return Ok(());
-    }
-    deploy.apply(body, &plan, true, true).await
-}
-
-/// Names the data of a service that the settings do not reach.
-fn left_out(spec: &Value) -> Option<String> {
+/// Names the bind mounts in which a service keeps data.
+fn paths_left_out(spec: &Value) -> Option<String> {
     let name = text(&spec["Name"]);
     let container = &spec["TaskTemplate"]["ContainerSpec"];
     let written =
         container["Mounts"].as_array()?.iter().filter(|mount| mount["ReadOnly"] != true && !text(&mount["Source"]).is_empty());
     let is_path = |mount: &&Value| mount["Type"] == "bind" && !is_system(std::path::Path::new(text(&mount["Source"])));
-    let paths: Vec<&str> = written.clone().filter(is_path).map(|mount| text(&mount["Source"])).collect();
-    if !paths.is_empty() {
-        return Some(format!(
-            "WARNING: {name} has neither a standby nor backups of {}: skep up adds them, or names the reason",
-            paths.join(", ")
-        ));
-    }
-    let is_reached = !container["Labels"][COMPOSE_LABEL].is_null() || !spec["Labels"][skep_options::protect::ADDED].is_null();
-    let lacking = [skep_options::backup::BACKUP, skep_options::standby::COPIES];
-    let lacking: Vec<&str> = lacking.into_iter().filter(|label| spec["Labels"][*label].is_null()).collect();
-    let has_volume = written.into_iter().any(|mount| mount["Type"] == "volume");
-    (has_volume && !is_reached && !lacking.is_empty()).then(|| {
-        format!("WARNING: {name} is left out: deploy it with skep up of this release, or give it {}", lacking.join(" and "))
+    let paths: Vec<&str> = written.filter(is_path).map(|mount| text(&mount["Source"])).collect();
+    (!paths.is_empty()).then(|| {
+        format!("{name} has neither a standby nor backups of {}: skep up adds them, or names the reason", paths.join(", "))
     })
 }

@@ -9,7 +9,7 @@ use skep_own_api::recovery::{MissingVolume, RecoveryBody, RecoveryView};
 use skep_types::recovery::END_REHEARSAL;
 
 use super::protect::key::RecoveryKey;
-use super::protect::{apply_all, await_backup, use_key};
+use super::protect::{await_backup, use_key};
 use super::stack::managed::ManagedDeploy;
 use super::swarm::status::columns;
 use super::up::{check_manager, failed_jobs, run, show_stack_addresses};
@@ -270,13 +270,21 @@ async fn recover(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let again = |e: Failure| Failure::with_code(e.code, format!("{}\nThe same command continues the recovery", e.message));
     let mut failures = recovery.carry_out(&view, &key).await.map_err(again)?;
     if replace && failures.is_empty() {
-        // A swarm with services of its own may have become protected only now.
-        failures.extend(async { apply_all(app, "skep protect").await.and(await_backup(app).await) }.await.err());
+        failures.extend(await_backup(app).await.err());
     }
     for stack in view.stacks.keys() {
         show_stack_addresses(app, stack, info["Swarm"]["NodeAddr"].as_str().unwrap_or_default()).await?;
     }
     failures.extend(super::stack::restore::not_running(app, view.stacks.keys()).await?);
+    for (stack, services) in &view.stacks {
+        let stopped: Vec<&str> = services.iter().filter(|name| view.stopped.contains(name)).map(String::as_str).collect();
+        if !stopped.is_empty() {
+            failures.push(Failure::new(format!(
+                "recover {}: no backup has the files. To start with empty volumes, run skep stack start {stack}",
+                stopped.join(", ")
+            )));
+        }
+    }
     Failure::all(failures)?;
     // An earlier command may have created a job, which no deploy awaits again.
     for stack in view.stacks.keys() {

@@ -163,7 +163,8 @@ async fn all(app: &App, client: &Client) -> Result<u8, Failure> {
     let mut services = list(client, SERVICES).await?;
     services.sort_by(|a, b| natural::compare(text(&a["Spec"]["Name"]), text(&b["Spec"]["Name"])));
     let all_clear = skep_explain::all_clear(&services, nodes.len());
-    let without_standby = skep_explain::without_standby(&services, &nodes).map(|line| line + "\n").unwrap_or_default();
+    let unprotected = [skep_explain::without_standby(&services, &nodes), skep_explain::protection::without_backups(&services)];
+    let unprotected: String = unprotected.into_iter().flatten().map(|line| line + "\n").collect();
     let without_files = without_files(app, &services, &nodes).await?;
     let names = Names::new(services.iter().map(id_and_name), &nodes);
     let troubled = list(client, TROUBLED_TASKS).await?;
@@ -172,7 +173,7 @@ async fn all(app: &App, client: &Client) -> Result<u8, Failure> {
     let mut tasks = Vec::new();
     for service in &mut services {
         tasks.extend(remaining_tasks(client, service).await?);
-        if service["Spec"]["Labels"][COPIES].is_string() {
+        if skep_explain::protection::option(service, COPIES).is_some() {
             // The list lacks the standbys that other services store for it.
             service["Standbys"] = complete(client, service).await["Standbys"].take();
         }
@@ -182,7 +183,7 @@ async fn all(app: &App, client: &Client) -> Result<u8, Failure> {
     }
     let found = skep_explain::problems(&services, Swarm { nodes: &nodes, tasks: &tasks }, &names, now());
     let (of_entry, without_authority) = entry::all_warnings(app).await;
-    let warnings = further + &without_standby + &without_files + &of_entry + &standstill(client).await?;
+    let warnings = further + &unprotected + &without_files + &of_entry + &standstill(client).await?;
     if found.is_empty() && warnings.is_empty() {
         print(&all_clear)?;
     }

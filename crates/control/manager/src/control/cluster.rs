@@ -137,6 +137,8 @@ pub(crate) async fn update(
             Ok((Transaction::new(now, reads, vec![Op::PutCluster(Box::new(c))]), is_named))
         })
         .await?;
+    // The client continues with the backups, or removes the former secret.
+    crate::backups::protect_all(shared).await.map_err(DecisionError::from)?;
     if is_target_named {
         super::named_target::compare(shared).await.map_err(DecisionError::from)?;
     }

@@ -133,7 +133,7 @@ pub(crate) async fn remove(shared: &Shared, kind: FileKind, target: &str) -> Res
     shared
         .decide(|store| -> Result<_, DecisionError> {
             let old = lookup::file(store, kind, target)?;
-            let names = |service: &&Arc<Service>| skep_options::uses_file(&service.spec, &old);
+            let names = |service: &&Arc<Service>| skep_options::uses_file(service, &old);
             let mut users: Vec<&str> = store.services_naming(&old).filter(names).map(|x| x.spec.name.as_str()).collect();
             if !users.is_empty() {
                 users.sort_unstable();

@@ -69,6 +69,16 @@ pub(super) fn scheduled(store: &Store, volume: &str, flag: &str) -> Result<(Arc<
     ))
 }
 
+/// Returns the target of the swarm for a volume that no service uses, for example after `skep down`.
+fn of_swarm(store: &Store, volume: &str) -> Option<RestoreSource> {
+    let target = skep_plan::recovery::target(store).filter(|_| users(store, volume).is_empty())?;
+    if store.recorded_backup(volume).is_some_and(|known| known.to != target.to) {
+        return None;
+    }
+    let access = super::backup::secret_access(store, target.secret, target.to).ok()?;
+    Some(RestoreSource::Target { location: target.to.to_owned(), access: Box::new(access) })
+}
+
 /// Chooses the node for the work: the one with the files or else, best first, one on which their users can continue.
 fn default_node(store: &Store, request: &BackupRequest, home: Option<NodeId>, ties: &Ties) -> Result<Arc<Node>, ControlError> {
     let is_ready = |node: &&Arc<Node>| node.state == NodeState::Ready && node.has_working_disks(&ties.volumes);
@@ -105,7 +115,10 @@ impl Job {
         let volume = &request.volume;
         let (source, made_on) = match &request.source {
             Some(source) => (source.clone(), None),
-            None => scheduled(store, volume, "--from").map(|(service, node)| (RestoreSource::Scheduled(service.id), node))?,
+            None => match scheduled(store, volume, "--from") {
+                Ok((service, node)) => (RestoreSource::Scheduled(service.id), node),
+                Err(error) => (of_swarm(store, volume).ok_or(error)?, None),
+            },
         };
         let record = store.volume(volume);
         let ties = record.map(|_| tied(store, [volume.clone()])).filter(|ties| !ties.users.is_empty());
@@ -172,6 +185,10 @@ impl Job {
 
 /// Answers a request.
 pub(super) async fn answer(shared: &Shared, request: &BackupRequest) -> Result<ControlResponse, ControlError> {
+    if matches!(request.goal, BackupGoal::Make(None) | BackupGoal::Read(_, None)) {
+        // The service that has made the backups may have been removed a moment ago.
+        crate::backups::protect_all(shared).await.map_err(DecisionError::from)?;
+    }
     let store = shared.store();
     match &request.goal {
         BackupGoal::Make(mark) => super::backup_now::answer(shared, request, *mark).await,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use skep_options::{ServiceOptions, hosts};
 use skep_plan::heirs::Heirs;
-use skep_plan::{allocate, endpoints_compatible, next_revision};
+use skep_plan::{allocate, endpoints_compatible, next_revision, protection};
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::image::ImagePin;
@@ -102,27 +102,20 @@ pub(crate) fn add(
     now: Time,
 ) -> Result<Vec<Op>, ControlError> {
     let (spec, mut ops) = traefik::translate(store, spec, None)?;
-    let spec = with_task_options(with_target(store, spec, None), None)?;
-    let options = validate::service(store, &spec, None)?;
+    let mut service = Service::new(id, with_task_options(spec, None)?, now);
+    protection::apply(store, None, &mut service);
+    let (spec, options) = (&service.spec, ServiceOptions::of(&service));
+    validate::service(store, spec, &options, None)?;
     expiry::check(&spec.labels, None, now)?;
     if store.service_by_name(&spec.name).is_some() {
         let text = format!("name conflicts with an existing object: service {} already exists", spec.name);
         return Err(rpc(Code::AlreadyExists, text));
     }
-    let mut service = Service::new(id, spec, now);
     options::apply(store, zones, &options, None, &mut service, false, now)?;
     allocate::service(store, &mut service).map_err(|e| rpc(Code::FailedPrecondition, e))?;
     let spec = Arc::new(service.spec.task.clone());
     ops.extend([Op::PutRevision { service: id, revision: 1, spec }, Op::PutService(Box::new(service))]);
     Ok(ops)
-}
-
-/// Gives backups without a target that of the swarm.
-fn with_target(store: &Store, mut spec: ServiceSpec, old: Option<&ServiceSpec>) -> ServiceSpec {
-    if let Some(target) = skep_plan::recovery::target(store) {
-        target.complete(old.map(|old| &old.labels), &mut spec.labels);
-    }
-    spec
 }
 
 /// Copies the labels that nodes act on to the task spec, so that a change replaces the tasks.
@@ -180,13 +173,10 @@ pub(crate) async fn update(
                 skep_options::volume::keep_one_copy(&old.spec, &mut requested);
             }
             let now = shared.clock.now();
-            let heirs = Heirs::of_updated(store, &old, &mut requested, rollback, now);
             let all = replace_spec(store, &*shared.config.zones, &old, &requested, rollback, now)?;
             let mut reads = validate::reads_of_files(store, &requested.task.container);
             reads.push((ObjectKey::Service(old.id), old.meta.version));
-            let mut transaction = Transaction::new(now, reads, all);
-            heirs.add_to(&mut transaction);
-            Ok((transaction, ()))
+            Ok((Transaction::new(now, reads, all), ()))
         })
         .await?;
     Ok(ControlResponse::Done)
@@ -211,11 +201,13 @@ pub(crate) fn replace_spec(
         return Err(rpc(Code::Unimplemented, "service mode change is not allowed"));
     }
     let (requested, mut ops) = traefik::translate(store, requested, Some(old.id))?;
-    let requested = &with_task_options(with_target(store, requested, Some(&old.spec)), Some(&old.spec))?;
-    let options = validate::service(store, requested, Some(old.id))?;
-    expiry::check(&requested.labels, Some(&old.spec.labels), now)?;
-    let (mut service, revision) = revise(store, old, requested, &options, rollback, now);
-    ops.extend(revision);
+    let spec = with_task_options(requested, Some(&old.spec))?;
+    let mut service = Service { spec, previous_spec: Some(Box::new(old.spec.clone())), ..old.clone() };
+    protection::apply(store, Some(old), &mut service);
+    let options = ServiceOptions::of(&service);
+    validate::service(store, &service.spec, &options, Some(old.id))?;
+    expiry::check(&service.spec.labels, Some(&old.spec.labels), now)?;
+    ops.extend(revise(store, old, &mut service, &options, rollback, now));
     options::apply(store, zones, &options, Some(old), &mut service, rollback, now)?;
     allocate::service(store, &mut service).map_err(|e| rpc(Code::FailedPrecondition, e))?;
     // Load may determine the number of tasks, instead of the request.
@@ -235,16 +227,9 @@ fn reachable_by_entries(store: &Store, old: &Service, requested: &ServiceSpec, o
     hosts::routed_ports(options.hosts(), requested).into_iter().all(|port| known.contains(&port) || is_published(port))
 }
 
-/// Returns the service with its new spec, and a new revision if running tasks must be replaced.
-fn revise(
-    store: &Store,
-    old: &Service,
-    requested: &ServiceSpec,
-    options: &ServiceOptions,
-    rollback: bool,
-    now: Time,
-) -> (Service, Vec<Op>) {
-    let mut service = old.clone();
+/// Starts the update of a service that has its new spec. Returns a new revision if running tasks must be replaced.
+fn revise(store: &Store, old: &Service, service: &mut Service, options: &ServiceOptions, rollback: bool, now: Time) -> Vec<Op> {
+    let requested = &service.spec;
     let same_endpoint =
         endpoints_compatible(&requested.endpoint, &old.spec.endpoint) && reachable_by_entries(store, old, requested, options);
     let mut ops = Vec::new();
@@ -259,11 +244,6 @@ fn revise(
     } else if old.spec.task != requested.task {
         ops.push(put(old.revision));
     }
-    service.spec = requested.clone();
-    // A rollback keeps the protection, so it must undo the change before that.
-    if rollback || old.previous_spec.is_none() || !skep_plan::stack::only_protects(&old.spec, requested) {
-        service.previous_spec = Some(Box::new(old.spec.clone()));
-    }
     // Jobs have no rolling updates: the next iteration uses the restored spec immediately.
     service.update_status = (rollback && !requested.mode.is_job()).then(|| UpdateStatus {
         state: UpdateState::RollbackStarted,
@@ -274,7 +254,7 @@ fn revise(
     });
     // Every update runs a job again, unless it has a schedule.
     service.job = old.job.map(|j| JobStatus { iteration: j.iteration + 1, last_execution: now });
-    (service, ops)
+    ops
 }
 
 /// Returns the operations that remove a service.
@@ -291,7 +271,7 @@ pub(crate) async fn remove(shared: &Shared, target: &str) -> Result<ControlRespo
             // Clients remove the services of a stack concurrently. One of the requests must see that it is the last, and delete the history.
             let sibling = history::sibling(store, &old).map(|other| (ObjectKey::Service(other.id), other.meta.version));
             let mut transaction = Transaction::new(now, sibling.into_iter().collect(), ops);
-            Heirs::of_removed(store, &old, now).add_to(&mut transaction);
+            Heirs::of_removed(store, &old).add_to(&mut transaction);
             Ok((transaction, ()))
         })
         .await?;

@@ -37,7 +37,12 @@ pub(crate) fn name(n: &str) -> Result<(), ControlError> {
 }
 
 /// Validates a service spec, and returns its options. `id` is the id of the service in case of an update.
-pub(crate) fn service(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) -> Result<ServiceOptions, ControlError> {
+pub(crate) fn service(
+    store: &Store,
+    spec: &ServiceSpec,
+    options: &ServiceOptions,
+    id: Option<ServiceId>,
+) -> Result<(), ControlError> {
     name(&spec.name)?;
     labels(&spec.labels)?;
     match id.and_then(|id| store.service(id)) {
@@ -46,6 +51,9 @@ pub(crate) fn service(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) 
         }
         None => skep_options::check_service(&spec.labels).map_err(invalid)?,
     }
+    let known = id.and_then(|id| store.service(id)).map(|old| &old.spec.task.container.mounts[..]).unwrap_or_default();
+    let mut mounts = spec.task.container.mounts.iter().filter(|mount| !known.contains(mount));
+    mounts.try_for_each(skep_options::backup::check_volume_labels).map_err(invalid)?;
     skep_plan::rebalance::check_label(spec).map_err(invalid)?;
     resources(&spec.task.resources)?;
     constraints(store, spec, id)?;
@@ -98,15 +106,13 @@ pub(crate) fn service(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) 
         }
         networks.push(Arc::clone(net));
     }
-    let options = ServiceOptions::parse(spec);
-    hosts::check(store, spec, &options, id)?;
+    hosts::check(store, spec, options, id)?;
     ports_are_free(store, spec, id)?;
     if (publishes || is_routed) && store.ingress().is_none() {
         let text = "service needs ingress network, but no ingress network is present";
         return Err(rpc(Code::FailedPrecondition, text));
     }
-    super::options::check(&options)?;
-    Ok(options)
+    super::options::check(options)
 }
 
 pub(crate) fn labels(l: &Labels) -> Result<(), ControlError> {
@@ -282,7 +288,8 @@ mod tests {
                 mode: 0o444,
             };
             let files = targets.iter().map(file).collect();
-            service(&store, &spec_with(ContainerSpec { files, ..Default::default() }), None).map(drop).map_err(|e| e.message)
+            service(&store, &spec_with(ContainerSpec { files, ..Default::default() }), &ServiceOptions::NONE, None)
+                .map_err(|e| e.message)
         };
         assert_eq!(with(&["../x", "x"]), Ok(()));
         assert!(with(&["../secrets/x", "x"]).unwrap_err().contains("have a conflicting target"));
@@ -300,10 +307,15 @@ mod tests {
         };
         let misspelt = constraint("node.rol==worker");
         let mut store = Store::default();
-        assert!(service(&store, &misspelt, None).unwrap_err().message.contains("'node.rol' is not a field of nodes"));
+        assert!(
+            service(&store, &misspelt, &ServiceOptions::NONE, None)
+                .unwrap_err()
+                .message
+                .contains("'node.rol' is not a field of nodes")
+        );
         let old = Service::new(ServiceId(1), misspelt.clone(), Time(1));
         store.apply(1, &Transaction::new(Time(1), vec![], vec![Op::PutService(Box::new(old))])).unwrap();
-        assert_eq!(service(&store, &misspelt, Some(ServiceId(1))), Ok(ServiceOptions::NONE));
-        assert!(service(&store, &constraint("node.roll==worker"), Some(ServiceId(1))).is_err());
+        assert_eq!(service(&store, &misspelt, &ServiceOptions::NONE, Some(ServiceId(1))), Ok(()));
+        assert!(service(&store, &constraint("node.roll==worker"), &ServiceOptions::NONE, Some(ServiceId(1))).is_err());
     }
 }

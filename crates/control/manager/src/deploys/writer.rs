@@ -45,7 +45,7 @@ impl<'a> Batch<'a> {
             (ServiceWrite::RollBack(spec), Some(old)) => replace_spec(store, zones, old, spec, true, now)?,
             (ServiceWrite::Remove(_), Some(old)) => {
                 let mut removal = Transaction::new(now, Vec::new(), delete_service(store, old, now));
-                Heirs::of_standbys(store, old).add_to(&mut removal);
+                Heirs::of_removed(store, old).add_to(&mut removal);
                 reads.extend(removal.reads);
                 removal.ops
             }

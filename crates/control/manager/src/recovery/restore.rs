@@ -163,7 +163,15 @@ impl Recovery<'_> {
         self.plan.volumes.iter_mut().for_each(|(name, volume)| volume.backup = chosen.remove(name));
         let without = self.plan.volumes.extract_if(.., |_, volume| volume.backup.is_none());
         self.plan.differences.extend(without.map(|(name, _)| (name, Difference::Empty)));
+        self.stop_empty();
         Ok(())
+    }
+
+    /// A rehearsal shows whether the services can start.
+    fn stop_empty(&mut self) {
+        if self.request.replaces {
+            recovery::stop_empty(&self.saved, &mut self.plan);
+        }
     }
 
     async fn restore(&self, name: &str) -> Result<(), ControlError> {
@@ -194,13 +202,16 @@ impl Recovery<'_> {
         await_report(shared, volume.node, name, is_reported).await.map(drop)
     }
 
-    async fn deploy(&self, stack: &str) -> Result<(), ControlError> {
-        let missing = self.plan.stacks.get(stack).into_iter().flatten();
-        for name in missing.clone().flat_map(|service| &service.volumes).filter(|name| self.plan.volumes.contains_key(*name)) {
-            if self.choose(name).await?.iter().any(|backup| backup.volume == *name) {
+    async fn deploy(&mut self, stack: &str) -> Result<(), ControlError> {
+        let needed = self.plan.stacks.get(stack).into_iter().flatten().flat_map(|service| &service.volumes);
+        for name in needed.filter(|name| self.plan.volumes.contains_key(*name)).cloned().collect::<BTreeSet<_>>() {
+            if self.choose(&name).await?.iter().any(|backup| backup.volume == name) {
                 return Err(refused(format!("deploy stack {stack}: its volume {name} is not restored yet")));
             }
+            self.plan.differences.push((name, Difference::Empty));
         }
+        self.stop_empty();
+        let missing = self.plan.stacks.get(stack).into_iter().flatten();
         let services: Vec<OrderedService> = missing
             .map(|one| OrderedService { name: one.spec.name.clone(), spec: Some(one.spec.clone()), after: one.after.clone() })
             .collect();

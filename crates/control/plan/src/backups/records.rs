@@ -8,6 +8,7 @@ use skep_types::recovery::STACKS;
 use skep_types::volume_record::{RecordedBackup, VolumeRecord};
 use skep_types::{NodeId, Time};
 
+use super::makers::partners;
 use super::sources;
 use crate::recovery;
 
@@ -56,9 +57,16 @@ pub fn expected(store: &Store, service: &Service, settings: &Backup, names: &[St
     expected
 }
 
-/// Adds the backups that earlier services have made in the same target to a new schedule.
+/// Adds the backups that other services have made in the same target to a new schedule.
 pub(super) fn inherit(store: &Store, service: &Service, settings: &Backup, state: &mut BackupSchedule, now: Time) {
+    let mut others = partners(store, service);
+    others.retain(|other| store.options(other.id).backup().is_some_and(|own| own.to == settings.to));
     for volume in sources(store, service, settings).into_keys() {
+        // It also knows about failures and damage.
+        if let Some(item) = others.iter().find_map(|other| other.backup.as_ref()?.items.get(&volume)) {
+            state.items.insert(volume, BackupItem { attempt: None, together: Vec::new(), unchanged: None, ..item.clone() });
+            continue;
+        }
         let known = record(store, service, &volume).and(store.recorded_backup(&volume));
         if let Some(known) = known.filter(|known| known.to == settings.to) {
             // No backup was due while the volume had no schedule.

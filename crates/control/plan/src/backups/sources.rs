@@ -7,10 +7,12 @@ use skep_options::backup::{self, Backup};
 use skep_state::Store;
 use skep_types::NodeId;
 use skep_types::object::{Service, Task, TaskState};
+use skep_types::spec::ServiceSpec;
 use skep_types::stamp::VolumeClaim;
 use skep_types::template::{TemplateContext, expand};
+use skep_types::volume_record::slot_name;
 
-use crate::volume::{self, Ties};
+use crate::volume::{self, Ties, User};
 
 /// The files of a backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -97,7 +99,21 @@ fn has_its_files(store: &Store, service: &Service, slot: u64) -> bool {
     })
 }
 
-/// Returns the tied volumes that a node holds in directories of Skep. They are backed up and restored together.
+/// True if the label of a volume declines backups, or those of all its services do.
+fn is_left_out(store: &Store, name: &str) -> bool {
+    let users = volume::users(store, name);
+    let has_label = |User { service, slot }: &User| {
+        let mut names = backup::left_out(&service.spec.task.container);
+        names.any(|own| slot_name(&service.spec, &service.id.to_string(), own, *slot, "").is_some_and(|own| own == name))
+    };
+    // A job, such as a migration, has a say about the volume of a service only through a label of its own.
+    let has_service = users.iter().any(|user| !user.service.spec.mode.is_job());
+    let has_say = |spec: &&ServiceSpec| !has_service || !spec.mode.is_job() || spec.labels.contains_key(backup::BACKUP);
+    let mut specs = users.iter().map(|user| &user.service.spec).filter(has_say);
+    users.iter().any(has_label) || !users.is_empty() && specs.all(|spec| backup::is_off(&spec.labels))
+}
+
+/// Returns the tied volumes that a node holds in directories of Skep, except those that are left out. They are backed up and restored together.
 #[must_use]
 pub fn held_with(store: &Store, ties: &Ties, holder: NodeId) -> BTreeSet<String> {
     let mut names = ties.held_by(store, holder);
@@ -106,6 +122,7 @@ pub fn held_with(store: &Store, ties: &Ties, holder: NodeId) -> BTreeSet<String>
         // A job that has never run has not created its volume.
         let is_new = |name| store.volume(name).is_some_and(|record| record.claim.files.origin().is_none());
         !reported.is_some_and(|volume| volume.has_options || (volume.files.is_none() && is_new(name)))
+            && !is_left_out(store, name)
     });
     names
 }
@@ -128,11 +145,12 @@ pub fn sources(store: &Store, service: &Service, settings: &Backup) -> BTreeMap<
         let is_pinned = slot.task.is_some_and(|task| task.pinned);
         let recorded = if is_pinned { BTreeSet::new() } else { volume::names(store, service, slot.number) };
         let mut own = BTreeMap::new();
-        for name in backup::volumes(container).filter_map(|name| slot.volume_name(store, service, name)) {
+        for name in backup::saved(container).filter_map(|name| slot.volume_name(store, service, name)) {
             match store.volume(&name).filter(|_| recorded.contains(&name)) {
                 Some(record) => {
                     let tied = held_with(store, &volume::tied(store, [name.clone()]), record.holder);
-                    for name in tied.into_iter().chain([name]) {
+                    let is_saved = tied.contains(&name) || !is_left_out(store, &name);
+                    for name in tied.into_iter().chain(is_saved.then_some(name)) {
                         let claim = store.volume(&name).map(|record| record.claim.clone());
                         own.insert(name, (Some(record.holder), claim));
                     }

@@ -9,7 +9,7 @@ use skep_options::backup::{DUMP, KEEP, SECRET, TO, ZONE};
 use skep_state::{Op, Transaction, VolumeChanges};
 use skep_types::backup::BackupMark;
 use skep_types::object::{Node, TaskState, VolumeHome};
-use skep_types::spec::{Availability, Mount, MountKind, Role, ServiceMode, ServiceSpec};
+use skep_types::spec::{Availability, Labels, Mount, MountKind, Role, ServiceMode, ServiceSpec};
 use skep_types::{NodeId, TaskId};
 
 use super::*;
@@ -71,6 +71,14 @@ impl Tables {
             Op::PutService(Box::new(service)),
             Op::PutTask(Box::new(task)),
         ]);
+    }
+
+    /// Adds a service that has its target from the swarm.
+    fn protected(&mut self, now: i64) {
+        self.service(1, spec("db", &[]), now);
+        let mut service = Service::clone(self.store.service(ServiceId(1)).expect("exists"));
+        service.protection.get_or_insert_default().labels.extend(service.spec.labels.remove_entry(TO));
+        self.write(vec![Op::PutService(Box::new(service))]);
     }
 
     /// Lets a leader decide everything that is pending.
@@ -184,12 +192,10 @@ fn volumes_of_a_task_and_of_its_companions_are_backed_up_at_one_moment() {
 
 #[test]
 fn first_backup_of_a_task_that_has_just_started_is_repeated_once() {
-    let mut protected = spec("db", &[]);
-    protected.labels.insert(protect::ADDED.to_owned(), TO.to_owned());
     // The task runs from second 0.
     for (first, manual, expected) in [(2, None, &[2, 300][..]), (301, None, &[301]), (2, Some(60), &[2, 60, 300])] {
         let mut tables = Tables::new();
-        tables.service(1, protected.clone(), first);
+        tables.protected(first);
         let mut times = Vec::new();
         for now in first..HOUR {
             if manual == Some(now) {
@@ -207,11 +213,9 @@ fn first_backup_of_a_task_that_has_just_started_is_repeated_once() {
 
 #[test]
 fn volume_on_a_drained_node_gets_its_first_backup_at_once() {
-    let mut protected = spec("db", &[]);
-    protected.labels.insert(protect::ADDED.to_owned(), TO.to_owned());
     for (availability, expected) in [(Availability::Active, &[][..]), (Availability::Drain, &[1])] {
         let mut tables = Tables::new();
-        tables.service(1, protected.clone(), 0);
+        tables.protected(0);
         tables.record("db-data", 1);
         let mut node = Node::clone(tables.store.node(NodeId(1)).expect("exists"));
         node.spec.availability = availability;
@@ -441,8 +445,8 @@ fn wrong_labels_are_named() {
     assert!(error(&other).starts_with("label skep.backup.secret has no effect without skep.backup:"));
     other.labels.clear();
     assert_eq!(ServiceOptions::parse(&other).backup, Ok(None));
-    let job = ServiceSpec { mode: ServiceMode::GlobalJob, ..spec("db", &[]) };
-    assert!(error(&job).contains("jobs have no scheduled backups"));
+    let job = ServiceSpec { mode: ServiceMode::GlobalJob, ..spec("db", &[(DUMP, "pg_dump")]) };
+    assert!(error(&job).contains("a job has no container for this command"));
     let mut bound = spec("db", &[]);
     bound.task.container.mounts[0].kind = MountKind::Bind;
     assert!(error(&bound).contains("no named volume"));

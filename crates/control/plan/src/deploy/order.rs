@@ -11,7 +11,6 @@ use skep_types::history::STACK_LABEL;
 use skep_types::spec::ServiceSpec;
 
 use super::readiness;
-use crate::stack::compare::{PROTECTION, differs_only_in};
 
 /// Time for which the result of a deploy outlasts its services, so that its client can read it.
 const RESULT_TIME: Duration = Duration::from_secs(60);
@@ -68,26 +67,10 @@ pub fn steps(store: &Store, stack: &str, order: &DeployOrder) -> Result<Vec<Depl
         steps.push(DeployStep { spec, after: after.clone(), ..step(new, change) });
     }
     drop_needless_waits(store, &mut steps);
-    if removals.is_empty() {
-        skip_waits_for_protection(store, &mut steps);
-    }
     // Removals come first: a renamed service needs the ports and volumes of the old one.
     let removed = removals.into_iter().filter_map(|name| store.service_by_name(name));
     let removal = |spec| check_stack(spec).map(|()| step(spec, StepChange::Remove));
     removed.map(|old| removal(&old.spec)).chain(steps.into_iter().map(Ok)).collect()
-}
-
-/// A deploy that only follows `skep protect` replaces no task. A service that cannot start must not keep the others from their backups.
-fn skip_waits_for_protection(store: &Store, steps: &mut Vec<DeployStep>) {
-    let only_protects = |step: &DeployStep| {
-        let specs = store.service_by_name(&step.service).zip(step.spec.as_ref());
-        step.change == StepChange::Update && specs.is_some_and(|(old, new)| differs_only_in(&old.spec, new, &[PROTECTION]))
-    };
-    let mut changes = steps.iter().filter(|step| step.change != StepChange::Keep).peekable();
-    if changes.peek().is_some() && changes.all(only_protects) {
-        steps.retain(|step| step.change != StepChange::Keep);
-        steps.iter_mut().for_each(|step| (step.is_immediate, step.after) = (true, Vec::new()));
-    }
 }
 
 /// An unchanged service only passes on the order to changed ones. An unchanged job that none of the others awaits may run for hours,

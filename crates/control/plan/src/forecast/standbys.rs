@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use skep_options::standby::is_requested;
+use skep_options::standby::is_wanted;
 use skep_state::Store;
 use skep_types::forecast::{ForecastOutcome, TaskForecast};
 use skep_types::object::{Node, NodeState, Service};
@@ -42,7 +42,7 @@ pub fn standbys_of(store: &Store, drained: &Node) -> Vec<TaskForecast> {
         }
     }
     for name in drained.volumes.keys().filter(|name| !copied.contains(name)) {
-        let Some(user) = volume::users(store, name).into_iter().find(|user| is_requested(&user.service.spec.labels)) else {
+        let Some(user) = volume::users(store, name).into_iter().find(|user| is_wanted(&user.service)) else {
             continue;
         };
         let service = &user.service.spec.name;

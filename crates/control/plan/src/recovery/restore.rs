@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use skep_options::ServiceOptions;
+use skep_options::migrations;
 use skep_state::Store;
 use skep_types::history::STACK_LABEL;
 use skep_types::path::is_system;
@@ -12,14 +12,13 @@ use skep_types::recovery::{
     SavedStack, SwarmBackup, VolumeBackups,
 };
 use skep_types::spec::{Labels, MountKind, ServiceSpec};
-use skep_types::stack_plan::StackService;
 use skep_types::stamp::VolumeFiles;
 use skep_types::stored_backup::StoredBackup;
 use skep_types::{NetworkId, NodeId, OriginId};
 
 use super::confine::is_elsewhere;
 use super::nodes::{Successors, node_with};
-use crate::{stack, volume};
+use crate::{protection, stack, volume};
 
 /// Returns the work that is left. `backup` describes `saved`, and `here` is the manager that has the request.
 ///
@@ -224,14 +223,12 @@ impl Planner<'_> {
             }
         }
         let is_missing = |name: &str| store.service_by_name(name).is_none() && !left_out.contains(name);
-        let mut all: Vec<StackService> =
-            saved.services.iter().map(|one| StackService { spec: one.spec.clone(), ..StackService::default() }).collect();
-        stack::protect_again(store, &mut all);
         let mut missing = Vec::new();
-        for (old, StackService { mut spec, .. }) in saved.services.iter().zip(all).filter(|(old, _)| is_missing(&old.spec.name))
-        {
+        for old in saved.services.iter().filter(|old| is_missing(&old.spec.name)) {
+            let mut spec = old.spec.clone();
+            migrations::take_added(&mut spec.labels);
             // A label of its own can depend on those of the lost swarm's settings, which a rehearsal does not have.
-            if ServiceOptions::parse(&spec).errors().next().is_some() {
+            if protection::options(store, &spec).errors().next().is_some() {
                 spec.labels.clone_from(&old.spec.labels);
             }
             self.use_own_objects(&mut spec);

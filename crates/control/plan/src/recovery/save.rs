@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use skep_options::{EXPIRES, GROUP, SCALE_MAX, backup};
+use skep_options::{EXPIRES, GROUP, SCALE_MAX, backup, migrations};
 use skep_state::Store;
 use skep_types::backup::NODE;
 use skep_types::deploy::StepDependency;
@@ -89,6 +89,9 @@ fn save_objects(store: &Store, saved: &mut SwarmBackup) {
 
 fn save_service(store: &Store, service: &Service, volumes: &mut BTreeMap<String, SavedVolume>) -> SavedService {
     let mut spec = service.spec.clone();
+    // A swarm without these settings needs them to read the other labels.
+    migrations::take_added(&mut spec.labels);
+    service.protection.iter().for_each(|given| migrations::add(&mut spec.labels, &given.labels));
     if let ServiceMode::Replicated { replicas } = &mut spec.mode
         && [SCALE_MAX, GROUP].iter().any(|label| spec.labels.contains_key(*label))
         && !spec.labels.contains_key(skep_types::stack::STOPPED_LABEL)

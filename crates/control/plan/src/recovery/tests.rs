@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use proptest::prelude::*;
-use skep_options::{backup, protect};
+use skep_options::{backup, migrations, protect};
 use skep_state::{Op, Transaction};
 use skep_types::deploy::StepDependency;
 use skep_types::history::STACK_LABEL;
@@ -76,9 +76,8 @@ fn add(store: &mut Store, name: &str, holder: Option<NodeId>, constraints: Vec<S
     spec.task.placement.constraints = constraints;
     if let Some(holder) = holder {
         spec.task.container.mounts.push(Mount { source: name.into(), target: "/d".into(), ..Mount::default() });
-        for (label, value) in [(backup::BACKUP, protect::TIMES), (backup::TO, "/nas"), (backup::SECRET, "key")] {
-            protect::add(&mut spec.labels, label, value);
-        }
+        let given = [(backup::BACKUP, protect::TIMES), (backup::TO, "/nas"), (backup::SECRET, "key")];
+        migrations::add(&mut spec.labels, &given.map(|(label, value)| (label.into(), value.into())).into());
         give_files(store, holder, name, FILES);
         let record = record_at(store, name, holder, Time(1));
         edit(store, holder, |node| drop(node.volumes.insert(name.into(), record)));
@@ -226,13 +225,30 @@ fn service_with_its_own_target_has_valid_labels_in_a_swarm_without_settings() {
     add(&mut old, "db", Some(NodeId(10)), Vec::new());
     let mut saved = save(&old);
     let labels = &mut saved.stacks.get_mut("shop").unwrap().services[0].spec.labels;
-    labels.insert(protect::ADDED.into(), [backup::BACKUP, backup::SECRET].join(","));
+    labels.insert(migrations::ADDED.into(), [backup::BACKUP, backup::SECRET].join(","));
     let mut new = swarm(20, 1);
     let mut cluster = skep_types::object::Cluster::clone(new.cluster().unwrap());
     cluster.spec.labels.clear();
     put(&mut new, Op::PutCluster(Box::new(cluster)));
     let plan = planned(&new, &saved, false).unwrap();
     assert_eq!(skep_options::ServiceOptions::parse(&plan.stacks["shop"][0].spec).errors().next(), None);
+}
+
+#[test]
+fn service_stays_stopped_if_it_has_no_backup_and_has_not_declined_one() {
+    for (label, expected) in [(None, 0), (Some((backup::BACKUP, "off")), 1), (Some((skep_options::VOLUME_WAIT, "0")), 1)] {
+        let mut old = swarm(10, 1);
+        add(&mut old, "db", Some(NodeId(10)), Vec::new());
+        add(&mut old, "web", None, Vec::new());
+        let mut saved = save(&old);
+        saved.volumes.get_mut("db").unwrap().backups = skep_types::recovery::VolumeBackups::None;
+        let labels = &mut saved.stacks.get_mut("shop").unwrap().services[0].spec.labels;
+        migrations::take_added(labels);
+        labels.extend(label.map(|(label, value)| (label.to_owned(), value.to_owned())));
+        let mut plan = planned(&swarm(20, 1), &saved, true).unwrap();
+        stop_empty(&saved, &mut plan);
+        assert_eq!(Vec::from_iter(plan.stacks["shop"].iter().map(|one| one.spec.mode.replicas())), [expected, 1], "{label:?}");
+    }
 }
 
 #[test]

@@ -167,9 +167,10 @@ fn roll_back(draft: &mut Draft<'_>, mut service: Service) -> Result<(), Rejectio
     service.spec = *previous;
     skep_options::keep_end(&updated.spec.labels, &mut service.spec.labels);
     // The update may have added or removed labels that have a state. The tables report those that this release cannot read.
-    let options = skep_options::ServiceOptions::parse(&service.spec);
+    crate::protection::apply(&draft.tables, Some(&updated), &mut service);
+    let options = skep_options::ServiceOptions::of(&service);
     scale::revise(&draft.tables, options.scale(), Some(&updated), &mut service, true);
-    crate::backups::roll_back(&draft.tables, options.backup(), &updated, &mut service, draft.now);
+    crate::backups::follow(&draft.tables, options.backup(), &updated, &mut service, draft.now);
     service.revision = revision;
     // If the addresses of the restored spec are no longer available, its tasks wait and show the error.
     let _ = allocate::service(&draft.tables, &mut service);

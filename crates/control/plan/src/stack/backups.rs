@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use skep_options::ServiceOptions;
 use skep_options::backup::{self, Backup};
 use skep_state::Store;
 use skep_types::backup::NODE;
@@ -11,7 +10,7 @@ use skep_types::spec::ServiceSpec;
 use skep_types::stack_plan::{Notice, ServiceAction, ServicePlan, StackPlan};
 use skep_types::volume_record::{MAX_SLOT, slot_name, slot_numbers};
 
-use super::protection;
+use crate::protection;
 use crate::standby::is_keeper;
 use crate::volume::has_files;
 
@@ -34,7 +33,7 @@ fn volumes(store: &Store, spec: &ServiceSpec) -> BTreeSet<String> {
     let filled =
         tasks.filter(|task| task.is_desired() && (1..=MAX_SLOT).contains(&task.slot) && !task.pinned).map(|task| task.slot);
     let slots = slot_numbers(spec.mode.replicas().clamp(1, MAX_SLOT), filled);
-    let of = |slot| backup::volumes(&spec.task.container).filter_map(move |name| slot_name(spec, "", name, slot, ""));
+    let of = |slot| backup::saved(&spec.task.container).filter_map(move |name| slot_name(spec, "", name, slot, ""));
     slots.into_iter().flat_map(of).collect()
 }
 
@@ -45,6 +44,22 @@ fn specs_after<'a>(store: &'a Store, plan: &'a StackPlan) -> Vec<&'a ServiceSpec
     let changed: BTreeSet<&String> = planned.clone().map(|spec| &spec.name).chain(&plan.removals).collect();
     let deployed = stack.into_iter().flat_map(|stack| store.services_of_stack(stack)).map(|service| &service.spec);
     planned.chain(deployed.filter(|spec| !changed.contains(&spec.name))).collect()
+}
+
+/// Returns the positions of the specs that share volumes.
+fn groups<'a>(specs: impl Iterator<Item = &'a ServiceSpec>) -> Vec<BTreeSet<usize>> {
+    let mut all: Vec<(BTreeSet<usize>, BTreeSet<&str>)> = Vec::new();
+    for (position, spec) in specs.enumerate() {
+        let mut members = BTreeSet::from([position]);
+        let mut names: BTreeSet<&str> = backup::volumes(&spec.task.container).collect();
+        let related: Vec<_> = all.extract_if(.., |(_, other)| !other.is_disjoint(&names)).collect();
+        for (other_members, other_names) in related {
+            members.extend(other_members);
+            names.extend(other_names);
+        }
+        all.push((members, names));
+    }
+    all.into_iter().filter(|(_, names)| !names.is_empty()).map(|(members, _)| members).collect()
 }
 
 /// Returns the volumes with backups that a plan creates, or gives a directory without files.
@@ -58,14 +73,14 @@ pub fn new_volumes(store: &Store, plan: &StackPlan) -> Vec<NewVolumes> {
     };
     let is_affected = |service: &&ServicePlan| service.action != ServiceAction::Keep || !plan.directories.is_empty();
     let backups = |spec: &ServiceSpec| {
-        let settings = ServiceOptions::parse(spec).backup().cloned();
+        let settings = protection::options(store, spec).backup().cloned();
         // The backups on a node end with its swarm.
         settings.filter(|settings| settings.dump.is_none() && !settings.to.starts_with(NODE))
     };
     let specs = specs_after(store, plan);
     let mut all = Vec::new();
     let mut named = BTreeSet::new();
-    for group in protection::groups(specs.iter().copied()) {
+    for group in groups(specs.iter().copied()) {
         let affected = group.iter().filter_map(|position| plan.services.get(*position)).filter(is_affected);
         for spec in affected.map(|service| &service.spec) {
             // One service makes the backups of all that share its volumes.

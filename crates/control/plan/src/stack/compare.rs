@@ -1,6 +1,6 @@
 //! Decides whether a service differs from its goal. The equality of whole specs decides, so no field can be forgotten.
 
-use skep_options::{GROUP, SCALE_MAX, SCALE_MIN, SCALE_MODE, protect};
+use skep_options::{GROUP, SCALE_MAX, SCALE_MIN, SCALE_MODE, migrations};
 use skep_types::health::HealthConfig;
 use skep_types::object::Service;
 use skep_types::spec::{SelinuxContext, ServiceMode, ServiceSpec, UpdateConfig};
@@ -8,8 +8,8 @@ use skep_types::stack::START_FIRST_LABEL;
 
 /// Clears a part of a spec that changes without a change of the files.
 pub(crate) type SpecPart = fn(&mut ServiceSpec);
-/// The labels of `skep protect`.
-pub(crate) const PROTECTION: SpecPart = |spec| protect::remove(&mut spec.labels, |_label| true);
+/// The labels of `skep protect` in the specs of release 0.3.0.
+pub(super) const PROTECTION: SpecPart = |spec| drop(migrations::take_added(&mut spec.labels));
 /// The counter of `service update --force`, which also runs a job.
 pub(super) const RESTARTS: SpecPart = |spec| spec.task.force_update = 0;
 /// The number that `service scale` and autoscaling set.
@@ -61,6 +61,7 @@ fn normal(spec: &ServiceSpec) -> ServiceSpec {
     let mut spec = spec.clone();
     // The managers derive these, or keep them.
     spec.traefik.clear();
+    PROTECTION(&mut spec);
     spec.task.restart = Some(skep_options::restart_policy(&spec.labels, &spec.task));
     let task = &mut spec.task;
     task.userns.clear();

@@ -2,10 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-use skep_options::{backup, hosts, protect, standby};
+use skep_options::{backup, hosts, standby};
 use skep_state::Store;
 use skep_types::history::COMPOSE_LABEL;
+use skep_types::object::Service;
 use skep_types::path::is_system;
+use skep_types::protection::SwarmProtection;
 use skep_types::spec::{Mount, MountKind, PortConfig, Protocol, ServiceSpec};
 use skep_types::stack::IMAGE_VOLUME_LABEL;
 use skep_types::stack_plan::{PlannedDirectory, Protection, Question, StackPlan};
@@ -27,12 +29,22 @@ pub fn label_of(protection: Protection) -> &'static str {
     }
 }
 
-/// Returns the losses of a service that gets another spec.
+/// Returns the losses of a service that gets another spec, with which the swarm gives it `given`.
+pub(super) fn of_service(service: &Service, new: &ServiceSpec, given: &SwarmProtection) -> Vec<Question> {
+    let is_of_swarm = |label| service.given(label).is_some() || given.labels.contains_key(label);
+    let mut all = of(&service.spec, new);
+    all.retain(|question| !matches!(question, Question::Unprotected(protection) if is_of_swarm(label_of(*protection))));
+    for (protection, cause) in [(Protection::Backups, &given.no_backups), (Protection::Standby, &given.no_standby)] {
+        let lost = cause.clone().filter(|_| service.given(label_of(protection)).is_some());
+        all.extend(lost.map(|cause| Question::LeftOut(protection, cause)));
+    }
+    all
+}
+
+/// Returns the losses that follow from the specs alone.
 pub(super) fn of(old: &ServiceSpec, new: &ServiceSpec) -> Vec<Question> {
     let protections = [Protection::Login, Protection::AllowedAddresses, Protection::Backups, Protection::Standby];
-    // The settings of the swarm decide again, and the plan names what they leave out.
-    let is_own = |label: &str| old.labels.contains_key(label) && !protect::has_added(&old.labels, label);
-    let is_lost = |one: &Protection| is_own(label_of(*one)) && !new.labels.contains_key(label_of(*one));
+    let is_lost = |one: &Protection| old.labels.contains_key(label_of(*one)) && !new.labels.contains_key(label_of(*one));
     let mut all: Vec<Question> = protections.into_iter().filter(is_lost).map(Question::Unprotected).collect();
     for mount in &new.task.container.mounts {
         if let Some(old) = mount_at(old, &mount.target) {

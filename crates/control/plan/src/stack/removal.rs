@@ -35,7 +35,7 @@ pub(super) fn plan(store: &Store, stack: &str, plan: &mut StackPlan) {
     let files = [FileKind::Secret, FileKind::Config].into_iter().flat_map(|kind| store.files(kind));
     for file in files.filter(|file| has(&file.spec.labels, STACK_LABEL)) {
         let (kind, name) = (file.spec.kind, &file.spec.name);
-        let uses_it = |service: &&Arc<Service>| uses_file(&service.spec, file);
+        let uses_it = |service: &&Arc<Service>| uses_file(service, file);
         add(StackObject::File(kind, file.id), name, store.services_naming(file).filter(is_foreign).find(uses_it), false);
     }
     for network in store.networks().filter(|network| has(&network.spec.labels, STACK_LABEL)) {

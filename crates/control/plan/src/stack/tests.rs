@@ -4,7 +4,6 @@
 
 mod compose;
 mod data;
-mod heirs;
 mod mounts;
 mod removal;
 mod versions;
@@ -334,7 +333,7 @@ fn rollback_defaults_to_previous_deploy() {
 #[test]
 fn rollback_looks_past_protect() {
     let mut protected = spec("web", "2");
-    skep_options::protect::add(&mut protected.labels, skep_options::standby::COPIES, "2");
+    skep_options::migrations::add(&mut protected.labels, &[(skep_options::standby::COPIES.into(), "2".into())].into());
     let store = store_with(std::slice::from_ref(&protected));
     let specs = (1..).zip([spec("web", "1"), spec("web", "2"), protected]);
     let all = history(specs.map(|(number, spec)| version(number, None, &[(ChangeKind::Updated, spec)])));

@@ -18,7 +18,7 @@ use skep_types::spec::{Placement, ServiceSpec};
 use skep_types::stack_plan::{FileFacts, NodeFiles, Notice, Obstacle, PlacementCause, StackPlan, StackService};
 
 pub use self::directories::simulate_adoption;
-pub(super) use self::host::needs_host;
+pub(crate) use self::host::host_need;
 use self::search::FoundFiles;
 use self::users::{FileUsers, local_volumes, shares_volume};
 use crate::constraint::admits;

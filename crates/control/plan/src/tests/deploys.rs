@@ -60,7 +60,6 @@ fn ordered(text: &str) -> OrderedService {
             "eager" => restart.delay = Duration::ZERO,
             "patient" => update.monitor = Duration::from_secs(90),
             "deadline" => drop(spec.labels.insert(skep_options::DEADLINE.to_owned(), "20s".to_owned())),
-            "protected" => skep_options::protect::add(&mut spec.labels, skep_options::VOLUME_WAIT, "forever"),
             "preview" => drop(spec.labels.insert(skep_options::EXPIRES.to_owned(), "2030-01-01T00:00:00Z".to_owned())),
             "files" => spec.task.container.mounts.push(Mount { source: words[0].to_owned(), ..Mount::default() }),
             "format1" | "format2" => spec.task.container.args.push((*option).to_owned()),
@@ -180,17 +179,6 @@ fn service_in_the_middle_of_an_attempt_is_named_when_another_ends_the_deploy() {
     deploy.steps.iter_mut().for_each(|step| (step.since, step.troubled) = (begin, Some(begin)));
     let errors = bed.finish_deploy(&mut deploy).1;
     assert!(errors.contains("db does not start") && errors.contains("web does not start"), "{errors}");
-}
-
-#[test]
-fn service_that_cannot_start_does_not_keep_a_stack_from_its_protection() {
-    let mut bed = Testbed::new(2);
-    bed.deploy(&["db one", "web one", "mail one"]);
-    (1..=2).for_each(|id| bed.node(id, |node| node.spec.availability = Availability::Drain));
-    bed.plan();
-    let deploy = bed.begin_deploy(&["db one protected", "web one protected db", "mail one"], &[]);
-    assert_eq!(deploy.record.state, DeployState::Succeeded);
-    assert!(bed.store.service_by_name("web").unwrap().spec.labels.contains_key(skep_options::protect::ADDED));
 }
 
 #[test]

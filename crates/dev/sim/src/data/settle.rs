@@ -3,12 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use skep_plan::backups::sources;
 use skep_plan::constraint::fits_all;
 use skep_state::Store;
 use skep_types::control::{Code, ControlError, ControlRequest};
 use skep_types::moving::MoveRequest;
 use skep_types::object::{Node, NodeState, Service, Task, TaskState};
-use skep_types::spec::Availability;
+use skep_types::spec::{Availability, Placement};
+use skep_types::volume::on_node;
 use skep_types::volume_record::Remedy;
 use skep_types::{NodeId, Time};
 
@@ -79,7 +81,30 @@ impl User {
             .map(|service| self.state_of(&store, service))
             .find(|state| !matches!(state, State::Well))
             .or_else(|| self.stale_report(&store).map(State::Changing))
+            .or_else(|| self.lost_protection(&store).map(State::Changing))
             .unwrap_or(State::Well)
+    }
+
+    /// Names a service that runs without the protection of the swarm. Only a constraint that names a node costs a standby.
+    fn lost_protection(&self, store: &Store) -> Option<String> {
+        let scheduled = store.services().filter(|service| service.backup.is_some());
+        let all = scheduled.filter_map(|service| Some(sources(store, service, store.options(service.id).backup()?)));
+        let saved: Vec<String> = all.flat_map(|sources| sources.into_keys()).collect();
+        let services = [DATABASE, SECOND].into_iter().filter_map(|name| store.service_by_name(name));
+        services.filter(|service| self.is_protected && service.spec.mode.replicas() > 0).find_map(|service| {
+            let has_own_files = |name: &str| store.volume(name).is_none_or(|record| record.apart.contains(&service.id));
+            let names = || on_node(&service.spec.task.container);
+            if names().any(has_own_files) {
+                return None;
+            }
+            let is_pinned = service.spec.task.placement.constraints.iter().any(|one| Placement::names_node(one));
+            let lack = match names().find(|name| saved.iter().all(|other| other != name)) {
+                Some(name) => format!("backups of {name}"),
+                None if !is_pinned && store.options(service.id).standby().is_none() => "standby".to_owned(),
+                None => return None,
+            };
+            Some(format!("{} has no {lack}", service.spec.name))
+        })
     }
 
     /// Names a node of which the managers expect other volumes than it has. Their advice would name files that are gone.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use skep_options::{VOLUME_SHARED, VOLUME_WAIT, backup, standby};
+use skep_options::{VOLUME_SHARED, VOLUME_WAIT, backup, protect, standby};
 use skep_state::Store;
 use skep_types::control::{Code, ControlError, ControlRequest, ControlResponse};
 use skep_types::file::{Bytes, FileKind, FileSpec};
@@ -38,6 +38,8 @@ pub(super) struct User {
     images: u64,
     /// Chooses among several remedies.
     pub(super) rng: Rng,
+    /// The user has run `skep protect`, and no service declines it.
+    pub(super) is_protected: bool,
 }
 
 fn service(name: &str, volumes: &[&str]) -> ServiceSpec {
@@ -81,7 +83,7 @@ impl User {
             _ => None,
         };
         file.labels.extend(label.map(|(key, value)| (key.into(), value.into())));
-        Self { scene, file, images: 0, rng: Rng::new(seed) }
+        Self { scene, file, images: 0, rng: Rng::new(seed), is_protected: seed.is_multiple_of(3) }
     }
 
     /// Returns the tables of the leader.
@@ -164,7 +166,27 @@ impl User {
         self.call(ControlRequest::CreateFile { spec }).await.map_err(|error| error.message)?;
         self.open_nodes().await;
         self.deploy().await.map_err(|error| error.message)?;
+        if self.is_protected {
+            self.protect().await.map_err(|error| error.message)?;
+        }
         Ok(())
+    }
+
+    async fn protect(&self) -> Result<(), ControlError> {
+        let since = self.scene.world.now().unix_seconds().to_string();
+        self.call_latest(|store| {
+            let (version, mut spec) = (store.cluster()?.meta.version, store.cluster()?.spec.clone());
+            let settings = [(protect::TO, "/backups"), (protect::SECRET, "key"), (protect::SINCE, &since)];
+            spec.labels.extend(settings.map(|(label, value)| (label.into(), value.into())));
+            Some(ControlRequest::UpdateCluster {
+                version,
+                spec,
+                rotate_worker: false,
+                rotate_manager: false,
+                rotate_unlock: false,
+            })
+        })
+        .await
     }
 
     pub(super) async fn deploy(&self) -> Result<(), ControlError> {

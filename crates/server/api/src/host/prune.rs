@@ -1,6 +1,7 @@
 //! Removal of unused objects: `/containers/prune`, `/images/prune` and `/volumes/prune`.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use axum::extract::State;
 use axum::response::IntoResponse;
@@ -8,7 +9,7 @@ use axum::{Extension, Json};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use skep_types::Time;
-use skep_types::container::{ContainerInfo, ContainerState, TASK_LABEL};
+use skep_types::container::{ContainerInfo, ContainerState, SERVICE_LABEL, TASK_LABEL};
 use skep_types::control::{Code, ControlError, ControlRequest};
 use skep_types::host::{ImageInfo, Removed};
 use skep_types::spec::Labels;
@@ -82,15 +83,30 @@ impl Failures {
     }
 }
 
+/// Returns the service and the slot in the name of a task's container. `None` for a container of the swarm socket, which belongs to its user.
+fn slot(container: &ContainerInfo) -> Option<&str> {
+    container.config.labels.get(SERVICE_LABEL).filter(|service| !service.contains('.'))?;
+    Some(container.name.rsplit_once('.')?.0)
+}
+
+/// Time after its end for which the container of a task may still get a successor.
+const RESTART: Duration = Duration::from_secs(3600);
+
 pub(crate) async fn containers(State(app): State<ApiState>, QueryFields(query): QueryFields<PruneQuery>) -> Handled {
     let filter = PruneFilter::read(query.filters.as_deref(), &[])?;
     let is_stopped = |c: &ContainerInfo| !matches!(c.state, ContainerState::Running | ContainerState::Restarting);
-    // The swarm removes the containers of its tasks.
-    let is_task = |c: &ContainerInfo| c.config.labels.contains_key(TASK_LABEL);
+    let (all, now) = (admission::containers(&app).await?, skep_types::clock::now());
+    let running: BTreeSet<String> = all.iter().filter(|c| !is_stopped(c)).filter_map(|c| slot(c).map(str::to_owned)).collect();
+    // The next task of its slot may still need its files outside of volumes.
+    let is_needed = |c: &ContainerInfo| {
+        let is_over =
+            |slot| c.state == ContainerState::Exited && (running.contains(slot) || now.since(c.finished_at) > RESTART);
+        c.config.labels.contains_key(TASK_LABEL) && !slot(c).is_some_and(is_over)
+    };
     let (mut deleted, mut space) = (Vec::new(), 0u64);
     let mut failures = Failures::default();
-    for c in admission::containers(&app).await? {
-        if !is_stopped(&c) || is_task(&c) || !filter.matches(c.created, &c.config.labels) {
+    for c in all {
+        if !is_stopped(&c) || is_needed(&c) || !filter.matches(c.created, &c.config.labels) {
             continue;
         }
         let size = app.containers.size(&c.id).await.unwrap_or(0);

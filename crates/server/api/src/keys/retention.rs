@@ -2,7 +2,7 @@
 //!
 //! A backup that exists is safe from any label, because it keeps the retention under which it was made. These rules are for later ones.
 
-use skep_options::{backup, protect};
+use skep_options::{EXPIRES, backup, protect};
 use skep_types::spec::ServiceSpec;
 use skep_units::retention::Retention;
 
@@ -21,8 +21,8 @@ impl Backups {
     /// Reads the labels as the managers complete them.
     fn of(spec: &ServiceSpec, swarm: Option<protect::Target<'_>>) -> Option<Self> {
         let mut labels = spec.labels.clone();
-        if let Some(target) = swarm {
-            target.complete(None, &mut labels);
+        if let Some(target) = swarm.filter(|_| !labels.contains_key(EXPIRES)) {
+            labels.extend(target.missing(&spec.labels));
         }
         let get = |label: &str| skep_options::value(&labels, label).unwrap_or_default().trim().to_owned();
         let to = get(backup::TO).trim_end_matches('/').to_owned();

@@ -284,7 +284,7 @@ impl<'a> Rules<'a> {
             Need::Port(port) => is_main && self.key.ports.contains(port),
             Need::Service(name) => self.is_own_service(name),
             Need::Backups(to, secret) => {
-                is_main && self.target().is_some_and(|target| target.to == to && target.secret == secret)
+                is_main && self.target().is_some_and(|target| target.to == to && [target.secret, ""].contains(&secret.as_str()))
             }
         }
     }

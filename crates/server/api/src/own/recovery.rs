@@ -6,7 +6,7 @@ use axum::response::IntoResponse;
 use skep_options::protect::Settings;
 use skep_own_api::recovery::{MissingVolume, RecoveryBody, RecoveryReport, RecoveryView};
 use skep_types::control::Code;
-use skep_types::recovery::{RecoveredVolume, RecoveryPlan, RecoveryRequest, RecoveryStatus, RecoveryStep};
+use skep_types::recovery::{Difference, RecoveredVolume, RecoveryPlan, RecoveryRequest, RecoveryStatus, RecoveryStep};
 
 use super::request::typed;
 use super::swarm_backups::{access, stored};
@@ -78,7 +78,9 @@ fn view(plan: RecoveryPlan) -> RecoveryView {
         backup: backup.as_ref().map(stored),
     };
     let stacks = plan.stacks.into_iter().map(|(name, missing)| (name, missing.into_iter().map(|one| one.spec.name).collect()));
+    let stopped = plan.differences.iter().filter(|(_, difference)| matches!(difference, Difference::Stopped(_)));
     RecoveryView {
+        stopped: stopped.map(|(name, _)| name.clone()).collect(),
         backup: stored(&plan.backup),
         stacks: stacks.collect(),
         volumes: plan.volumes.into_iter().map(volume).collect(),

@@ -1,12 +1,11 @@
 //! The scheduled backups of a service as JSON. Docker has no such field; its clients ignore it.
 
 use serde_json::{Map, Value, json};
-use skep_options::backup::BACKUP;
 use skep_types::backup::{BackupItem, BackupSchedule};
+use skep_types::history::COMPOSE_LABEL;
 use skep_types::spec::ServiceSpec;
 
 use super::schedule_json::local;
-use super::spec_write;
 
 fn item(item: &BackupItem) -> Value {
     let mut out = json!({"IsOverdue": item.is_overdue});
@@ -45,13 +44,16 @@ pub(crate) fn shown(state: &BackupSchedule) -> Value {
     out
 }
 
-/// Returns a warning for each mount that a service can write to and its backups do not contain.
-pub(crate) fn warnings(spec: &ServiceSpec) -> Vec<String> {
-    if !spec.labels.contains_key(BACKUP) {
-        return Vec::new();
+/// Returns the warnings about the data of a service that its protection leaves out.
+pub(crate) fn warnings(spec: &ServiceSpec, service: &Value) -> Vec<String> {
+    let missing = skep_explain::not_backed_up(service).into_iter();
+    let mut all: Vec<String> = missing.map(|text| format!("not in the backups of {}: {text}", spec.name)).collect();
+    all.extend(skep_explain::first_backup(service));
+    // The plan of `skep up` names these.
+    if !spec.task.container.labels.contains_key(COMPOSE_LABEL) {
+        all.extend(skep_explain::protection::lacks(service));
     }
-    let missing = skep_explain::not_backed_up(&spec_write::service(spec, false));
-    missing.iter().map(|text| format!("not in the backups of {}: {text}", spec.name)).collect()
+    all
 }
 
 #[cfg(test)]

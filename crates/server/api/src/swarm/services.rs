@@ -114,7 +114,7 @@ pub(crate) fn shown(s: &Service, networks: &[Arc<Network>], defaults: bool) -> V
         out["Scale"] = scale_json::status(scale);
     }
     // The service comes from the leader, without the parsed labels that the tables keep beside it.
-    let options = skep_options::ServiceOptions::parse(&s.spec);
+    let options = skep_options::ServiceOptions::of(s);
     if options.errors().next().is_some() {
         out["InvalidLabels"] = options.errors().collect();
     }
@@ -123,6 +123,9 @@ pub(crate) fn shown(s: &Service, networks: &[Arc<Network>], defaults: bool) -> V
     }
     if let Some(state) = s.volume_move.as_deref().filter(|state| state.step != MoveStep::Done) {
         out["VolumeMove"] = json!(volume_moves::shown(state));
+    }
+    if let Some(given) = &s.protection {
+        out["Protection"] = json!({"Labels": given.labels, "NoStandby": given.no_standby, "NoBackups": given.no_backups});
     }
     if !s.standbys.is_empty() {
         out["Standbys"] = s.standbys.iter().map(standby_json::standby).collect();
@@ -294,14 +297,15 @@ pub(crate) async fn warnings(app: &ApiState, spec: &ServiceSpec, service: impl T
     let selinux = "the SELinux context has no effect on nodes without SELinux, and nodes with SELinux reject it";
     let selinux = labelled.then(|| selinux.to_owned());
     let has = |start| spec.labels.keys().any(|key| key.starts_with(start));
-    let stored = match has(SCHEDULE) || has(SCALE) || has(skep_options::backup::BACKUP) || has("traefik.") {
+    let has_volumes = on_node(&spec.task.container).next().is_some();
+    let stored = match has(SCHEDULE) || has(SCALE) || has(skep_options::backup::BACKUP) || has("traefik.") || has_volumes {
         // The service was written, so a failure of this request must not become the response.
         true => fetch(app, ControlRequest::GetService { target: service.to_string() }).await.unwrap_or_default(),
         false => Vec::new(),
     };
     let json = stored.first().map(|stored| shown(stored, &[], false));
     let schedule = json.as_ref().and_then(|json| schedule_json::notice(json, clock::now()));
-    let backups = backup_json::warnings(spec).into_iter().chain(json.as_ref().and_then(skep_explain::first_backup));
+    let backups = json.iter().flat_map(|json| backup_json::warnings(spec, json));
     let scale = stored.first().and_then(|stored| scale_json::notice(spec, stored));
     let volumes = volume_warnings(app, spec).await.unwrap_or_default();
     let all = selinux.into_iter().chain(schedule).chain(scale).chain(backups).chain(volumes);

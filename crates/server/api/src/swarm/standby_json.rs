@@ -19,7 +19,7 @@ use crate::error::Handled;
 
 /// True if a slot of a service may rely on the standby of another one.
 fn lacks_standby(service: &Service) -> bool {
-    skep_options::standby::is_requested(&service.spec.labels) && (service.standbys.len() as u64) < service.spec.mode.replicas()
+    skep_options::standby::is_wanted(service) && (service.standbys.len() as u64) < service.spec.mode.replicas()
 }
 
 /// Returns the slots that should have a standby, and have none of their own.

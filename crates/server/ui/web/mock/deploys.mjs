@@ -31,10 +31,6 @@ function plan({ world, match: [, stack] }) {
 }
 
 function apply({ world, match: [, stack], body }) {
-  if (body.Protect) {
-    world.requests.push({ protect: stack });
-    return { Objects: [], Deploy: { ID: "6", State: "succeeded", StartedAt: at(0), EndedAt: at(0), Errors: [], Steps: [] } };
-  }
   world.requests.push({ rollback: stack, ...body.Rollback, Accepted: body.Accepted });
   const Steps = [step(`${stack}_proxy`, "applied"), step(`${stack}_web`, "waiting", { After: [`${stack}_proxy`] })];
   world.deploys[stack] = { ID: "5", State: "running", StartedAt: at(0), EndedAt: null, Errors: [], Steps };

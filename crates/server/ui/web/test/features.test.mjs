@@ -252,7 +252,8 @@ test("protection is turned on and off, a directory moves back, and a key is adde
   await button(page, "Protect").click();
   await sees(page, "get standbys, but no backups");
   await page.getByRole("dialog").waitFor({ state: "hidden" });
-  assert.equal(mock.world.requests.splice(0).filter((request) => request.protect).length, 7);
+  assert.deepEqual(mock.world.labels, { "com.skep.protect.to": "none" });
+  mock.world.requests.splice(0);
   await button(page, "Turn off…").click();
   await sees(page, "skep protect --off");
   await page.getByLabel("Type off to confirm").fill("off");

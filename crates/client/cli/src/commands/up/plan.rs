@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use skep_compose::Stack;
-use skep_options::protect;
 use skep_own_api::plan::{ObjectAction, ObjectChange, PlanView, PlannedChange, PlannedService};
 
 use super::{send, sources, text};
@@ -64,10 +63,6 @@ impl StackChange<'_> {
         for service in &self.stack.services {
             out.extend(planned.get(service.name.as_str()).map(|one| self.lines(one, &service.body, &planned, width)));
         }
-        // Services that were not selected follow if they take over the protection of a volume.
-        for other in self.plan.services.iter().skip(self.stack.services.len()) {
-            out += &self.lines(other, &other.spec, &planned, width);
-        }
         out
     }
 
@@ -97,8 +92,7 @@ impl StackChange<'_> {
                 service.interruption.iter().map(|cause| format!("      is interrupted: it stops first, because {cause}\n")),
             );
         }
-        let is_placed =
-            |change: &SpecDifference| ["Mounts", "Constraints", protect::ADDED].iter().any(|end| change.path.ends_with(end));
+        let is_placed = |change: &SpecDifference| ["Mounts", "Constraints"].iter().any(|end| change.path.ends_with(end));
         if sign == '+' || differences.iter().any(is_placed) {
             let notes = self.notes.get(&service.name).into_iter().flatten().chain(&service.placement);
             out.extend(notes.map(|note| format!("      {note}\n")));
@@ -147,7 +141,6 @@ fn fields(changes: &[SpecDifference]) -> BTreeSet<String> {
     let name = |change: &SpecDifference| match (change.path.split_once("Labels."), variable(change)) {
         // Clients note the image in a label, too.
         (Some((_, IMAGE)), _) => "image".to_owned(),
-        (Some((_, protect::ADDED)), _) => "protection".to_owned(),
         (Some((_, send::DIGEST | send::SOURCES)), _) => "files".to_owned(),
         (Some((_, sources::ARGUMENTS)), _) => "build arguments".to_owned(),
         (Some((_, super::private::ACCEPTED)), _) => "image".to_owned(),

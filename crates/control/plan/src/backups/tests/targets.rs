@@ -1,5 +1,6 @@
 //! The facts about a backup and its target that a node gets with its order.
 
+use skep_options::protect;
 use skep_types::recovery::{RecoveryState, STACKS, WrittenBackup};
 
 use super::*;

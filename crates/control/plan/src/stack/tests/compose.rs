@@ -49,7 +49,9 @@ pub(super) fn ties(plan: &StackPlan) -> Vec<Option<u128>> {
 pub(super) fn carry_out(store: &mut Store, plan: &StackPlan) {
     for (id, service) in (1..).zip(&plan.services) {
         let id = service.old.as_ref().map_or(ServiceId(id), |old| old.id);
-        write(store, Op::PutService(Box::new(Service::new(id, service.spec.clone(), Time(1)))));
+        let mut stored = Service::new(id, service.spec.clone(), Time(1));
+        protection::apply(store, None, &mut stored);
+        write(store, Op::PutService(Box::new(stored)));
     }
 }
 

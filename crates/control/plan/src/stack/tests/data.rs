@@ -1,4 +1,4 @@
-//! Directories that become volumes, and the standbys and backups that the settings of the swarm add.
+//! Directories that become volumes, and the plans for the standbys and backups of the swarm.
 
 use skep_options::protect;
 use skep_types::OriginId;
@@ -74,10 +74,6 @@ pub(super) fn set_target(store: &mut Store, to: Option<&str>) {
 fn sources(plan: &StackPlan) -> Vec<String> {
     let mounts = plan.services.iter().flat_map(|service| &service.spec.task.container.mounts);
     mounts.map(|mount| format!("{} {}", mount.source, mount.subpath).trim().to_owned()).collect()
-}
-
-fn added(plan: &StackPlan) -> Vec<&str> {
-    plan.services.iter().map(|service| service.spec.labels.get(protect::ADDED).map_or("", String::as_str)).collect()
 }
 
 #[test]
@@ -157,60 +153,51 @@ fn directory_without_a_record_is_adopted_unless_its_volume_has_moved_on() {
 }
 
 #[test]
-fn volume_of_a_job_is_named_as_left_out() {
-    let mut services = [service("db", &["db"]), service("migrate", &["db"]), service("report", &["out"])];
-    services[1..].iter_mut().for_each(|job| job.spec.mode = skep_types::spec::ServiceMode::GlobalJob);
-    let mut store = swarm();
-    set_target(&mut store, Some("s3://b"));
-    let plan = deploy(&store, goal(services.to_vec(), &[]));
-    let named = plan.placements.iter().filter(|(_, cause)| matches!(cause, PlacementCause::NoBackups(_)));
-    assert_eq!(named.map(|(name, _)| name).collect::<Vec<_>>(), ["report"]);
-}
-
-#[test]
-fn service_that_loses_its_protection_to_the_label_of_another_one_is_named() {
-    let cases: [(&str, &str, &[&str]); 5] = [
-        ("skep.backup", "off", &["reader", "web"]),
-        ("skep.backup", "@daily", &[]),
-        // The dump stands for the only volume of the reader.
-        ("skep.backup.dump", "pg_dumpall", &["web"]),
-        ("skep.volume.copies", "1", &["reader", "web"]),
-        ("skep.volume.copies", "2", &[]),
-    ];
-    for (label, value, expected) in cases {
+fn label_of_one_service_takes_nothing_from_the_others() {
+    for (label, value) in [("skep.backup", "off"), ("skep.backup.dump", "pg_dumpall"), ("skep.volume.copies", "1")] {
         let mut services = [service("db", &["db"]), service("reader", &["db"]), service("web", &["db", "uploads"])];
         services[0].spec.labels.insert(label.to_owned(), value.to_owned());
         let mut store = swarm();
         set_target(&mut store, Some("s3://b"));
         let plan = deploy(&store, goal(services.to_vec(), &[]));
-        assert_eq!(plan.placements.iter().map(|(name, _)| name).collect::<Vec<_>>(), expected, "{label}={value}");
+        let options = plan.services[1..].iter().map(|service| protection::options(&store, &service.spec));
+        assert!(options.into_iter().all(|options| options.backup().is_some() && options.standby().is_some()), "{label}");
+        assert_eq!(plan.placements, []);
     }
 }
 
 #[test]
-fn settings_of_the_swarm_add_what_labels_leave_open() {
-    const ALL: &str = "skep.backup,skep.backup.to,skep.backup.secret,skep.backup.keep,skep.volume.copies";
-    let mut services = ["db", "reader", "cache", "own", "bound", "plain"].map(|name| service(name, &[name]));
-    services[1].spec.task.container.mounts[0].source = "db".to_owned();
-    services[2]
-        .spec
-        .labels
-        .extend([("skep.backup", "off"), ("skep.volume.copies", "1")].map(|(key, value)| (key.into(), value.into())));
-    services[3].spec.labels.insert("skep.backup.to".to_owned(), "/mnt".to_owned());
-    services[4].spec.task.placement.constraints.push("node.hostname==node2".to_owned());
-    services[5].spec.task.container.mounts.clear();
+fn loss_of_a_standby_is_a_question_and_settings_change_no_spec() {
+    let mut services = ["db", "plain"].map(|name| service(name, &[name]));
+    services[1].spec.task.container.mounts.clear();
     let mut store = swarm();
     set_target(&mut store, Some("s3://b"));
     let plan = deploy(&store, goal(services.to_vec(), &[]));
-    let own = "skep.backup,skep.backup.secret,skep.volume.copies";
-    assert_eq!(added(&plan), [ALL, "skep.volume.copies", "", own, ALL.trim_end_matches(",skep.volume.copies"), ""]);
-    assert_eq!(plan.placements, [("bound".to_owned(), PlacementCause::NoStandby(None))]);
-    assert_eq!(new_volumes(&store, &plan).iter().flat_map(|new| &new.names).collect::<Vec<_>>(), ["db", "own", "bound"]);
-
     carry_out(&mut store, &plan);
-    let protected = |store: &Store| super::plan(store, "shop", &|| Ok(Stack::default()), &StackGoal::Protected).unwrap();
-    assert!(!protected(&store).has_services() && !deploy(&store, goal(services.to_vec(), &[])).has_services());
-    set_target(&mut store, None);
-    let ended = protected(&store);
-    assert_eq!((added(&ended), &ended.questions), (vec![""; 6], &vec![]));
+    let mut bound = services.clone();
+    bound[0].spec.task.placement.constraints.push("node.hostname==node2".to_owned());
+    let plan = deploy(&store, goal(bound.to_vec(), &[]));
+    let cause = "the constraint node.hostname==node2 keeps it on its node".to_owned();
+    assert_eq!(plan.placements, [("db".to_owned(), PlacementCause::NoStandby(cause.clone()))]);
+    assert_eq!(plan.questions, [("db".to_owned(), Question::LeftOut(Protection::Standby, cause))]);
+    for to in [Some("/nas"), None] {
+        set_target(&mut store, to);
+        let plan = deploy(&store, goal(services.to_vec(), &[]));
+        assert!(!plan.has_services() && plan.questions.is_empty(), "{plan:?}");
+    }
+}
+
+#[test]
+fn backups_are_searched_for_all_slots_and_all_services_that_share_volumes() {
+    let mut services = vec![service("x", &["one"]), service("y", &["one", "two"]), service("q", &["q-{{.Task.Slot}}"])];
+    services[2].spec.mode = ServiceMode::Replicated { replicas: 2 };
+    let mut store = swarm();
+    set_target(&mut store, Some("s3://b"));
+    let names = |store: &Store, plan| new_volumes(store, plan).into_iter().flat_map(|new| new.names).collect::<Vec<_>>();
+    let plan = deploy(&store, goal(services.clone(), &[]));
+    assert_eq!(names(&store, &plan), ["one", "two", "q-1", "q-2"]);
+    carry_out(&mut store, &plan);
+    let mut files = goal(vec![service("y", &["one", "three"])], &[]);
+    files.kept = ["x".to_owned(), "q".to_owned()].into();
+    assert_eq!(names(&store, &deploy(&store, files)), ["one", "three"]);
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 use skep_options::backup::BACKUP;
-use skep_options::protect;
+use skep_options::migrations;
 use skep_state::Store;
 use skep_types::deploy::{DeployRecord, DeployState};
 use skep_types::history::ChangeKind::{Created, Removed, Updated};
@@ -132,7 +132,11 @@ fn scaling_restarts_and_protection_keep_the_commit_and_hide_no_failed_deploy() {
     const DONE: Option<DeployRecord> = Some(DeployRecord { started: Time(9), ended: None, state: DeployState::Succeeded });
     assert_eq!(after(|next| next.spec.task.force_update = 1), "3=abc 2");
     assert_eq!(after(|next| next.spec.mode = ServiceMode::Replicated { replicas: 7 }), "3=abc 2");
-    assert_eq!(after(|next| (next.deploy, ()) = (DONE, protect::add(&mut next.spec.labels, BACKUP, "daily"))), "3=abc 2");
+    assert_eq!(
+        after(|next| (next.deploy, ()) =
+            (DONE, migrations::add(&mut next.spec.labels, &[(BACKUP.into(), "daily".into())].into()))),
+        "3=abc 2"
+    );
     assert_eq!(after(|next| next.spec.task.container.image = "other".to_owned()), "3= 3");
     assert_eq!(after(|next| (next.deploy, next.spec.mode) = (DONE, ServiceMode::Replicated { replicas: 7 })), "3= 3");
 }

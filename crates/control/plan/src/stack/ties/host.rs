@@ -20,12 +20,20 @@ use crate::stack::defaults::uses_host_network;
 /// The constraint for users of the engine's socket.
 const ON_MANAGERS: &str = "node.role==manager";
 
-/// True if a service communicates through its host, and the files have not prepared it for several.
-pub(in crate::stack) fn needs_host(spec: &ServiceSpec) -> bool {
-    let uses_host = uses_host_network(spec)
-        || spec.endpoint.ports.iter().any(|port| port.host_ip.is_some_and(|address| address.is_loopback()))
-        || bound_paths(spec).any(|path| (is_runtime(path) || is_socket(path)) && !is_engine_socket(path));
-    uses_host && !is_for_swarm(spec)
+/// Names the way in which a service communicates through its host, unless the files have prepared it for several.
+pub(crate) fn host_need(spec: &ServiceSpec) -> Option<String> {
+    let loopback =
+        |port: &PortConfig| Some(format!("the port {}:{}", port.host_ip.filter(IpAddr::is_loopback)?, port.published));
+    let is_shared = |path: &&Path| (is_runtime(path) || is_socket(path)) && !is_engine_socket(path);
+    let need = uses_host_network(spec)
+        .then(|| "the network".to_owned())
+        .or_else(|| spec.endpoint.ports.iter().find_map(loopback))
+        .or_else(|| bound_paths(spec).find(is_shared).map(|path| path.display().to_string()));
+    need.filter(|_need| !is_for_swarm(spec))
+}
+
+fn needs_host(spec: &ServiceSpec) -> bool {
+    host_need(spec).is_some()
 }
 
 fn bound_paths(spec: &ServiceSpec) -> impl Iterator<Item = &Path> {

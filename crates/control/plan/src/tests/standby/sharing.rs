@@ -75,8 +75,10 @@ fn removed_service_leaves_its_standby_to_another_one() {
                 .chain([Op::PutCluster(Box::new(cluster))])
                 .collect(),
         );
+        let protected = crate::protection::reconcile(&w.store, w.store.service(OTHER).unwrap(), w.now);
+        w.write(protected.map(|service| Op::PutService(Box::new(service))).into_iter().collect());
         let mut removal = Transaction::new(w.now, vec![], vec![Op::DeleteService(S)]);
-        Heirs::of_removed(&w.store, &old, w.now).add_to(&mut removal);
+        Heirs::of_removed(&w.store, &old).add_to(&mut removal);
         w.write(removal.ops);
         assert_eq!((old.standbys.len(), &w.store.service(OTHER).unwrap().standbys), (1, &old.standbys));
         assert!(w.store.options(OTHER).standby().is_some());

@@ -49,13 +49,34 @@ volumes: {one: , two: , three: , four: }";
     is_backed_up("a", "four");
     let split = file.replace("'one:/1', 'two:/2'", "'one:/1'");
     let plan = shop.up(&split, "--yes b").ok();
-    assert!(plan.contains("~ service shop_c"), "{plan}");
-    assert!(!shop.up(&split, "--dry-run").out.contains("~ service shop_c"));
+    assert!(!plan.contains("shop_c"), "{plan}");
     is_backed_up("c", "four");
     let _ = shop.skep("service update --quiet --mount-rm /3 shop_c").ok();
     is_backed_up("d", "four");
     let _ = shop.skep("service rm shop_d").ok();
     is_backed_up("e", "four");
+}
+
+#[test]
+fn service_of_any_client_is_protected_and_its_volume_returns_after_its_removal() {
+    needs!();
+    let shop = Project::on(2);
+    shop.write("empty", "");
+    let mounts = "--mount src=rows,dst=/d --mount src=cache,dst=/cache,volume-label=skep.backup=off";
+    let create =
+        format!("service create --quiet --no-resolve-image --name plain --stop-signal KILL {mounts} busybox:1.28 sleep 999");
+    let _ = shop.skep(&create).ok();
+    let _ = shop.inside("plain", "touch /d/row").ok();
+    shop.protect();
+    shop.bed.await_text("manager", "skep why plain", "is up to date");
+    shop.bed.await_text("manager", "skep why plain", "Backup of rows: the last one");
+    assert!(!shop.skep("why plain").ok().contains("Backup of cache"));
+    assert_eq!(shop.skep("service inspect --format {{.Spec.Labels}} plain").ok().trim(), "map[]");
+    let _ = shop.inside("plain", "rm /d/row").ok();
+    let _ = shop.skep("service rm plain").ok();
+    wait("the restore", || that(shop.skep("volume restore --yes rows").code == 0, "it is refused"));
+    let _ = shop.skep(&create).ok();
+    assert_eq!(shop.inside("plain", "ls /d").ok().trim(), "row");
 }
 
 #[test]
@@ -233,7 +254,7 @@ fn swarm_has_target_key_and_zone_for_all_services() {
     assert!(shop.skep("protect --zone Asia/Tokyo").ok().contains("03:00 Asia/Tokyo"));
     let _ = shop.skep("service create --name lone --mount src=lone,dst=/d -l skep.backup=@daily busybox:1.28 sleep 9999").ok();
     let _ = shop.skep("volume backup lone").ok();
-    assert!(shop.skep("service inspect -f {{.Spec.Labels}} lone").ok().contains("skep.backup.zone:Asia/Tokyo"));
+    assert!(shop.skep("service inspect lone").ok().contains(r#""skep.backup.zone": "Asia/Tokyo""#));
     let _ = shop.skep("service update -d --label-rm skep.backup lone").ok();
     assert_eq!(shop.skep("service inspect -f {{.Spec.Labels}} lone").ok(), "map[]");
 

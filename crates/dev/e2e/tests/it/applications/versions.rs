@@ -83,7 +83,7 @@ fn stack_of_another_client_is_adopted_and_versions_name_their_commit() {
     let _ = shop.skep("up --pull never --yes").ok();
     let _ = shop.skep("protect").ok();
     let commit = git("rev-parse --short=12 HEAD");
-    assert_eq!(history(&shop, "{{.Deploy}}={{.Commit}}")[..2], [format!("4={commit}"), format!("3={commit}")]);
+    assert_eq!(history(&shop, "{{.Deploy}}={{.Commit}}")[0], format!("3={commit}"));
     let why = shop.skep("why").ok();
     assert!(why.contains("without the standby that they should have: shop_web"), "{why}");
 }

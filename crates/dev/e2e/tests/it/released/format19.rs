@@ -109,9 +109,14 @@ fn directory_of_wiki() -> String {
 /// Compares the services, deploys, keys and images with the answers of the release.
 fn check_objects(hosts: &Hosts) {
     let services: Vec<Value> = serde_json::from_str(&hosts.text("service.json")).expect("JSON");
-    for old in services {
+    for mut old in services {
         let route = format!("/services/{}", old["ID"].as_str().expect("an ID"));
-        let new = wait(&route, || hosts.bed.api(HOST, "GET", &route, None));
+        let mut new = wait(&route, || hosts.bed.api(HOST, "GET", &route, None));
+        // The options of `skep protect` have left the spec, together with their list.
+        old["Spec"]["Labels"].as_object_mut().map(|labels| labels.remove("com.skep.protect"));
+        for (label, value) in new["Protection"]["Labels"].as_object().cloned().unwrap_or_default() {
+            new["Spec"]["Labels"][label] = value;
+        }
         let mut differences = Vec::new();
         lost(&new["Spec"], &old["Spec"], "", &mut differences);
         assert!(differences.is_empty(), "{}: {differences:#?}", old["Spec"]["Name"]);
@@ -187,7 +192,8 @@ fn swarm_of_format_19_is_recovered_from_its_target() {
     assert_eq!(directory_of_wiki(), rows(300));
     hosts.serves("three");
     hosts.bed.await_running(HOST, "both_app", 1);
-    let _ = hosts.bed.sh(HOST, "skep stack start stopped").ok();
+    hosts.bed.sh(HOST, "skep service exec tuned_dumped true").fails("no running task");
+    let _ = hosts.bed.sh(HOST, "skep stack start stopped && skep stack start tuned").ok();
     hosts.has_rows(&[("stopped_db.1", 800)]);
     hosts.await_standbys();
 }

@@ -36,14 +36,13 @@ pub(super) async fn read(app: &ApiState, stack: &str, body: StackBody) -> Handle
     let objects = body.networks.len() + body.secrets.len() + body.configs.len();
     let services = body.services.len() + body.unselected.len();
     let has_files = objects + services + body.keep.len() > 0;
-    if [body.rollback.is_some(), body.protect, body.remove, has_files].into_iter().filter(|is_given| *is_given).count() > 1 {
+    if [body.rollback.is_some(), body.remove, has_files].into_iter().filter(|is_given| *is_given).count() > 1 {
         return Err(refuse(
-            "a request with Rollback, Protect or Remove cannot have another of them, or networks, secrets, configs or services",
+            "a request with Rollback or Remove cannot have the other of them, or networks, secrets, configs or services",
         ));
     }
     match body.rollback {
         Some(rollback) => return of_version(app, stack, rollback).await,
-        None if body.protect => return Ok(StackGoal::Protected),
         None if body.remove => return Ok(StackGoal::Removed),
         None => {}
     }

@@ -59,6 +59,8 @@ export interface FullService extends Inspected {
   Schedule?: { Runs?: Run[]; NextRun?: string; StuckSince?: string };
   Scale?: Scale;
   Backup?: { Volumes: Record<string, Backup>; NextRun?: string };
+  /** The reasons why the settings of the swarm give it no standby, or no backups. */
+  Protection?: { NoStandby: string | null; NoBackups: string | null };
   Standbys?: Standby[];
   VolumeMove?: Move;
 }
@@ -73,7 +75,7 @@ const TARGETS = { cpu: "CPU", memory: "memory", connections: "connections", acce
 export const nameOf = (service: Inspected) => text(service.Spec["Name"]);
 
 export function label(service: Inspected | undefined, name: string): string {
-  return text(at(service?.Spec, "Labels", name)).trim();
+  return text(at(service?.Spec, "Labels", name) ?? at(service, "Protection", "Labels", name)).trim();
 }
 
 /** Returns the services whose labels name a secret or config, by the name of the latter. */

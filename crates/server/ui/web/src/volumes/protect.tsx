@@ -4,20 +4,16 @@ import type { Json } from "../actions/spec.ts";
 import { call, get } from "../core/api.ts";
 import { refresh } from "../core/polled.ts";
 import { mayChange } from "../core/session.ts";
-import { store } from "../core/store.ts";
 import { Ago } from "../parts/ago.tsx";
 import { Copy } from "../parts/copy.tsx";
 import { confirmAction, first, openDialog } from "../parts/dialog.tsx";
 import { Mark } from "../parts/mark.tsx";
 import { toast } from "../parts/toast.tsx";
-import { deployPath } from "../stacks/deploys.tsx";
-import type { Rollout } from "../stacks/steps.ts";
+import type { FullService } from "../service/full.ts";
 import { useProtection } from "./rows.ts";
 
 /** Labels of the swarm; see `skep_options::protect`. */
 const PREFIX = "com.skep.protect.";
-/** Milliseconds between two requests for the state of a deploy. */
-const POLL = 500;
 /** More do not fit in a message. */
 const MAX_WARNINGS = 2;
 
@@ -30,7 +26,7 @@ export function ProtectionNotice() {
       <p>
         <Mark kind={Error ? "failed" : Target && !IsRehearsal ? "running" : "waiting"} label="" />{" "}
         {!IsProtected && <><b>Protection is off.</b> Only services with their own labels have standbys and backups.</>}
-        {IsProtected && <><b>Protection is on.</b> The stacks of skep up get standbys{Target ? `, and nightly backups in ${Target}.` : ", but no backups."}</>}
+        {IsProtected && <><b>Protection is on.</b> Services with volumes get standbys{Target ? `, and nightly backups in ${Target}.` : ", but no backups."}</>}
         {Target && Time && <> Their versions, secrets and images were last backed up <Ago time={Time} />.</>}
         {IsRehearsal && <span class="waiting"> This swarm is a rehearsal, or its recovery has not ended, so it makes no backups.</span>}
         {Error && <span class="failed"> The backup of the stacks has failed: {Error}</span>}
@@ -52,7 +48,7 @@ function turnOn(): void {
     label: "Protect",
     outlasts: true,
     command: skep("protect"),
-    children: <p>Each volume and directory of a stack of skep up gets a copy on a second node, which takes over if the first one fails. This also applies to later stacks. A standby is not a backup.</p>,
+    children: <p>Each volume gets a copy on a second node, which takes over if the first one fails. This also applies to later services. A standby is not a backup.</p>,
     run: () => change(true),
   });
 }
@@ -83,7 +79,7 @@ function explainBackups(): void {
   ));
 }
 
-/** Changes the setting, and brings all stacks in line with it. */
+/** Changes the setting. The managers answer when all services have it. */
 async function change(isOn: boolean): Promise<void> {
   const { Version, Spec } = await get<{ Version: { Index: number }; Spec: Json }>("/swarm");
   const labels = { ...(Spec["Labels"] as Record<string, string> | undefined) };
@@ -93,28 +89,12 @@ async function change(isOn: boolean): Promise<void> {
   else for (const name of ["to", "secret", "since"]) delete labels[PREFIX + name];
   await call("POST", `/swarm/update?version=${Version.Index}`, { ...Spec, Labels: labels });
   refresh();
-  const failures: string[] = [];
-  const warnings: string[] = [];
-  for (const stack of new Set([...store.Services.values()].flatMap((s) => s.Stack ?? []))) {
-    await apply(stack, warnings).catch((error) => failures.push(`${stack}: ${error.message}`));
-  }
-  refresh();
-  if (failures.length > 0) throw new Error(`The swarm has the new setting, but these stacks keep their earlier one. When their services run, repeat skep protect${isOn ? "" : " --off"}. ${failures.join("; ")}`);
+  const warnings = (await get<FullService[]>("/services")).flatMap(({ Spec, Protection }) => [
+    ...(Protection?.NoBackups ? [`${Spec["Name"]} gets no backups: ${Protection.NoBackups}.`] : []),
+    ...(Protection?.NoStandby ? [`${Spec["Name"]} gets no standby: ${Protection.NoStandby}.`] : []),
+  ]);
   // The managers refuse this if a label of a service names the secret, which must then stay.
   for (const name of secret && !isOn ? [secret, `${secret}-stacks`] : []) await call("DELETE", `/secrets/${encodeURIComponent(name)}`).catch(() => {});
   const more = warnings.length > MAX_WARNINGS ? [`skep protect prints all ${warnings.length} warnings.`] : [];
   toast([`Protection is ${isOn ? "on" : "off"}.`, ...warnings.slice(0, MAX_WARNINGS), ...more].join(" "));
-}
-
-async function apply(stack: string, warnings: string[]): Promise<void> {
-  const path = `/skep/v1/stacks/${encodeURIComponent(stack)}`;
-  const { Services } = await call<{ Services: { Name: string; Change: string; Placement?: string[] }[] }>("POST", `${path}/plan`, { Protect: true });
-  warnings.push(...Services.flatMap((s) => (s.Placement ?? []).map((line) => `${s.Name} ${line}.`)));
-  if (Services.every((s) => s.Change === "keep")) return;
-  let deploy = (await call<{ Deploy: Rollout | null }>("POST", `${path}/apply`, { Protect: true, Accepted: [] })).Deploy;
-  while (deploy && !deploy.EndedAt) {
-    await new Promise((resolve) => setTimeout(resolve, POLL));
-    deploy = await get<Rollout>(deployPath(stack));
-  }
-  if (deploy?.State === "failed") throw new Error(deploy.Errors.join("; "));
 }

@@ -113,7 +113,7 @@ export function VolumeScreen({ name }: { name: string }) {
         {backup?.Warning && <p class="waiting">Warning of the last backup: {backup.Warning}</p>}
         {standby?.Error && <p class="error">Standby: {standby.Error}</p>}
         {volume.isDump && <p class="soft">The backups contain the output of a command instead of the files, so the page cannot restore them.</p>}
-        {!backup && !volume.isPreview && volume.Services.length > 0 && <p class="soft">For scheduled backups, run <code>skep protect --to TARGET</code> if <code>skep up</code> has deployed its service. Give other services the labels <code>skep.backup</code>, <code>skep.backup.to</code> and <code>skep.backup.secret</code>.</p>}
+        {!backup && !volume.isPreview && volume.Services.length > 0 && <p class="soft">For scheduled backups, run <code>skep protect --to TARGET</code>. If the swarm is protected, <code>skep why {volume.Services[0]}</code> names the cause.</p>}
       </div>
     </>
   );
