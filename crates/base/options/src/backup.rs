@@ -69,6 +69,12 @@ pub struct Backup {
     pub lock: Option<String>,
 }
 
+/// True if one value of [`KEEP`] keeps every backup that another one keeps. An empty one keeps all, and an invalid one is refused.
+#[must_use]
+pub fn keeps_as_long(own: &str, other: &str) -> bool {
+    own.parse::<Retention>().ok().is_none_or(|own| other.parse().is_ok_and(|other| own.covers(&other)))
+}
+
 /// Returns the name under which a target has the dumps of a service.
 #[must_use]
 pub fn dump_name(service: &str) -> String {
@@ -212,6 +218,17 @@ impl Backup {
     /// Returns the latest due time.
     pub fn latest(&self, zone: &[OffsetChange], now: Time) -> Option<Time> {
         self.calendar.latest(zone, now)
+    }
+
+    /// True if these backups are made at least as often as the others, and stay at least as long.
+    #[must_use]
+    pub fn covers(&self, other: &Self) -> bool {
+        // The longest gap among a month of daily backups shows days that a schedule skips.
+        let gap = |backup: &Self| {
+            let times = std::iter::successors(Some(Time(0)), |time| backup.calendar.next(&[], *time)).skip(1).take(33);
+            times.collect::<Vec<_>>().array_windows().map(|[first, next]| next.since(*first)).max()
+        };
+        keeps_as_long(&self.keep, &other.keep) && (self.calendar == other.calendar || gap(self) <= gap(other))
     }
 
     /// Returns the time at which a backup is older than two periods.

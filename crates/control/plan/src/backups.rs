@@ -40,6 +40,7 @@ pub(crate) use makers::is_maker;
 pub use named::{TargetContent, names_in};
 pub use records::{expected, note_in_records};
 pub use request::{Requested, request};
+pub(crate) use sources::is_left_out;
 pub use sources::{Source, held_with, sources};
 
 /// Attempts for each due time.
@@ -225,7 +226,8 @@ fn awaits_first(store: &Store, service: &Service, state: &BackupSchedule, now: T
         || created.unix_seconds() <= crate::recovery::named_at(store)
         || now.since(created) >= TIME_TO_RESTORE;
     let Some(settings) = store.options(service.id).backup().filter(|_| is_due && is_protected(service)) else { return false };
-    let has_files = if service.spec.mode.is_job() { TaskState::Complete } else { TaskState::Running };
+    let has_files: &[_] =
+        if service.spec.mode.is_job() { &[TaskState::Complete, TaskState::Failed] } else { &[TaskState::Running] };
     let sources = sources(store, service, settings);
     // No task starts on such a node, so its files are complete.
     let is_closed = |node: &Arc<Node>| node.spec.availability != Availability::Active;
@@ -233,7 +235,7 @@ fn awaits_first(store: &Store, service: &Service, state: &BackupSchedule, now: T
         |source: &Source| source.node.and_then(|id| store.node(id)).is_some_and(is_closed) && !has_container(source);
     sources.keys().any(|name| !state.items.contains_key(name))
         && (service.spec.mode.is_stopped()
-            || store.tasks_of_service(service.id).any(|task| task.status.state == has_files)
+            || store.tasks_of_service(service.id).any(|task| has_files.contains(&task.status.state))
             || (settings.dump.is_none() && sources.values().all(is_parked)))
 }
 

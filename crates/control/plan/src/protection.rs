@@ -125,11 +125,16 @@ pub fn apply(store: &Store, stored: Option<&Service>, service: &mut Service) {
     if let Some(previous) = &mut service.previous_spec {
         migrations::take_added(&mut previous.labels);
     }
-    // Such a manager may become the leader, and would end what the labels do not request.
-    if store.managers().any(|node| node.description.form == PREVIOUS.objects) {
-        migrations::add(&mut service.spec.labels, &given.labels);
-    }
+    mirror(store, &mut service.spec, &given);
     service.protection = (given != SwarmProtection::default()).then(|| Box::new(given));
+}
+
+/// Adds the options to the labels while a manager runs the previous release. It may become the leader, and would end what the labels do
+/// not request. It would also refuse a job that has them.
+pub(crate) fn mirror(store: &Store, spec: &mut ServiceSpec, given: &SwarmProtection) {
+    if !spec.mode.is_job() && store.managers().any(|node| node.description.form == PREVIOUS.objects) {
+        migrations::add(&mut spec.labels, &given.labels);
+    }
 }
 
 /// Returns a service with the protection and the schedule of backups that it should have now. `None` if it has them.

@@ -127,6 +127,7 @@ fn plan_services(store: &Store, services: &[StackService], plan: &mut StackPlan)
         let mut spec = service.spec.clone();
         skep_options::migrations::take_added(&mut spec.labels);
         let given = protection::planned(store, &spec);
+        protection::mirror(store, &mut spec, &given);
         let backups = given.no_backups.clone().map(PlacementCause::NoBackups);
         let causes = backups.into_iter().chain(given.no_standby.clone().map(PlacementCause::NoStandby));
         plan.placements.extend(causes.map(|cause| (spec.name.clone(), cause)));

@@ -29,6 +29,8 @@ pub struct StackBody {
     pub files: Option<FilesBody>,
     /// The earlier version to return to.
     pub rollback: Option<RollbackBody>,
+    /// Must be false. Release 0.3.0 sends it with each request.
+    pub protect: bool,
     /// Removes the stack. Its volumes stay.
     pub remove: bool,
     /// For `apply`: identifies the request when it is repeated.

@@ -2020,7 +2020,7 @@ function volumesOf(records, services, nodes, now) {
 		const files = users.find((s) => s.Backup?.Volumes[record.Name] && !label(s, "skep.backup.dump"));
 		const dump = files ? void 0 : users.find((s) => s.Backup && label(s, "skep.backup.dump"));
 		const dumps = Object.values(dump?.Backup?.Volumes ?? {});
-		const owner = files ?? dump ?? users.find((s) => s.Backup);
+		const owner = files ?? dump ?? users.find((s) => s.Backup && Object.keys(s.Backup.Volumes).length === 0);
 		const parts = {
 			backup: files?.Backup?.Volumes[record.Name] ?? dumps.find((one) => backupState(one, now).kind !== "running") ?? dumps[0] ?? (owner && {}),
 			nextBackup: owner?.Backup?.NextRun,

@@ -12,6 +12,7 @@ use skep_explain::protection::lacks;
 use skep_options::protect::{KEEP, NO_TARGET, SECRET, SINCE, TO, ZONE, stacks_secret};
 use skep_own_api::backups::Backup;
 use skep_own_api::recovery::RecoveryReport;
+use skep_types::migrations::PREVIOUS;
 use skep_types::path::is_system;
 
 use self::key::RecoveryKey;
@@ -63,6 +64,9 @@ async fn protect(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let mut to = text(&labels[TO]).to_owned();
     let old_secret = text(&labels[SECRET]);
     let mut secret = old_secret.to_owned();
+    if matches.on("off") || matches.given("zone") || setting.is_some() || to.is_empty() {
+        require_upgraded(app).await?;
+    }
     if matches.on("off") {
         if !to.is_empty() {
             let risk =
@@ -120,6 +124,15 @@ async fn protect(app: &App, matches: &Matches) -> Result<u8, Failure> {
         ))?;
     }
     run(app, &["volume", "ls", "--swarm"]).await
+}
+
+/// Fails if a manager runs the previous release. As the leader, it would store the settings and leave the services as they are.
+async fn require_upgraded(app: &App) -> Result<(), Failure> {
+    let nodes: Vec<Value> = app.client().await?.get_as("/nodes").await?;
+    let mut managers = nodes.iter().filter(|node| node["Spec"]["Role"] == "manager").map(|node| &node["Description"]);
+    let Some(old) = managers.find(|node| node["Engine"]["EngineVersion"] == PREVIOUS.version) else { return Ok(()) };
+    let (host, version) = (text(&old["Hostname"]), PREVIOUS.version);
+    Err(Failure::new(format!("protect the swarm: the manager {host} runs Skep {version}: run skep host upgrade first")))
 }
 
 /// Waits until the target has the stacks.

@@ -163,7 +163,8 @@ impl Job {
             )));
         }
         let unsuitable = restore::unsuitable(store, &self.ties, (from, to), request.repin);
-        match unsuitable.or_else(|| restore::needless_stop(store, &self.ties, (from, to))) {
+        let left_behind = || restore::left_behind(store, &self.ties, (from, to)).filter(|_| !request.is_alone);
+        match unsuitable.or_else(|| restore::needless_stop(store, &self.ties, (from, to))).or_else(left_behind) {
             Some(reason) => Err(refused(format!("{volume} cannot be restored on {}: {reason}", store.node_name(to)))),
             None => Ok(from),
         }

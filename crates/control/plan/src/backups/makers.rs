@@ -1,7 +1,7 @@
-//! Decides which of the services that share volumes makes their backups. The choice has no effect on what is backed up.
+//! Decides which of the services that share volumes makes their backups. The choice never weakens them.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use skep_options::backup::{self, Backup};
@@ -17,10 +17,15 @@ fn has_only_given(service: &Service) -> bool {
     service.spec.labels.keys().all(|label| !backup::is_label(label) || service.given(label).is_some())
 }
 
-/// Returns a key that is lowest for the best service. A task that writes the files shows when they are complete.
+/// True for a service whose task shows when the files are complete.
+fn is_writer(service: &Service) -> bool {
+    !service.spec.mode.is_job()
+        && service.spec.task.container.mounts.iter().any(|mount| mount.kind == MountKind::Volume && !mount.read_only)
+}
+
+/// Returns a key that is lowest for the best service.
 fn rank(service: &Service) -> impl Ord + use<> {
-    let writes = service.spec.task.container.mounts.iter().any(|mount| mount.kind == MountKind::Volume && !mount.read_only);
-    (has_only_given(service), service.spec.mode.is_job(), Reverse(writes), service.spec.name.clone())
+    (has_only_given(service), service.spec.mode.is_job(), Reverse(is_writer(service)), service.spec.name.clone())
 }
 
 /// Returns the other services whose volumes are tied to those of a service.
@@ -37,11 +42,18 @@ pub(crate) fn is_maker(store: &Store, service: &Service, settings: &Backup) -> b
     }
     let mut better = partners(store, service);
     better.retain(|other| rank(other) < rank(service) && (other.backup.is_some() || service.backup.is_none()));
-    let saved = |other: &Arc<Service>| Some(sources(store, other, store.options(other.id).backup()?).into_keys());
-    let all: Vec<_> = better.iter().filter_map(saved).collect();
-    if all.is_empty() {
-        return true;
+    better.sort_by_cached_key(|other| rank(other));
+    // Only a service that writes the files can give them another target in the place of the swarm's.
+    let is_enough = |other: &Service, own: &Backup| if own.to == settings.to { own.covers(settings) } else { is_writer(other) };
+    let mut lacking = None;
+    for other in &better {
+        let Some(own) = store.options(other.id).backup().filter(|own| is_enough(other, own)) else { continue };
+        let lacking = lacking.get_or_insert_with(|| sources(store, service, settings));
+        let saved = sources(store, other, own);
+        lacking.retain(|name, _| !saved.contains_key(name));
+        if lacking.is_empty() {
+            return false;
+        }
     }
-    let covered: BTreeSet<String> = all.into_iter().flatten().collect();
-    sources(store, service, settings).keys().any(|name| !covered.contains(name))
+    true
 }

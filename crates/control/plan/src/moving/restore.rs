@@ -140,6 +140,17 @@ pub fn needless_stop(store: &Store, ties: &Ties, (from, to): (NodeId, NodeId)) -
     Some(format!("{lack}: make room there, or choose another node"))
 }
 
+/// Returns the reason why the users of volumes would wait on another node: a volume without backups cannot follow them.
+#[must_use]
+pub fn left_behind(store: &Store, ties: &Ties, (from, to): (NodeId, NodeId)) -> Option<String> {
+    if from == to || is_lost(store, from) {
+        return None;
+    }
+    let volume = ties.held_by(store, from).into_iter().find(|volume| crate::backups::is_left_out(store, volume))?;
+    let host = name(store, from);
+    Some(format!("{volume} has no backups, and would stay on {host}: restore without --node, and then use skep volume move"))
+}
+
 /// True if no task uses the files of the holder any more. The next tasks may be prepared on the same node, but they are held.
 fn has_stopped(store: &Store, service: &Service, state: &VolumeMove) -> bool {
     let may_run = |task: &Task| task.desired > TaskState::Ready && !task.status.state.is_terminal();

@@ -168,6 +168,23 @@ fn one_service_backs_up_shared_volumes_and_passes_on_what_it_knows() {
 }
 
 #[test]
+fn weaker_backups_of_one_service_leave_those_of_the_others() {
+    let cases = [
+        ((BACKUP, "@hourly"), vec![1]),
+        ((TO, "/own"), vec![1]),
+        ((BACKUP, "@weekly"), vec![1, 2]),
+        ((BACKUP, "0 3 * * 1-5"), vec![1, 2]),
+        ((backup::KEEP, "1d"), vec![1, 2]),
+    ];
+    for (own, makers) in cases {
+        let mut swarm = Swarm::new(Some("/nas"));
+        swarm.put(1, spec(1, &["one"], &[own]));
+        swarm.put(2, spec(2, &["one"], &[]));
+        assert_eq!(swarm.makers(), makers, "{own:?}");
+    }
+}
+
+#[test]
 fn volume_is_left_out_by_its_own_label() {
     let mut swarm = Swarm::new(Some("/nas"));
     let mut cached = spec(1, &["one", "two"], &[]);
@@ -175,6 +192,9 @@ fn volume_is_left_out_by_its_own_label() {
     swarm.put(1, cached.clone());
     swarm.put(2, spec(2, &["two"], &[]));
     assert_eq!(Vec::from_iter(swarm.saved()), ["one"]);
+    let ties = crate::volume::tied(&swarm.0, ["one".to_owned()]);
+    let stays = |to| crate::moving::restore::left_behind(&swarm.0, &ties, (NodeId(1), NodeId(to)));
+    assert!(stays(1).is_none() && stays(2).is_some_and(|reason| reason.starts_with("two has no backups")));
     cached.task.container.mounts.remove(0);
     assert_eq!(swarm.put(1, cached).protection.unwrap().no_backups, None);
 }
@@ -242,6 +262,8 @@ fn labels_of_the_previous_release_stay_as_long_as_one_of_its_managers() {
         let read_by_it = ServiceOptions::parse(&swarm.get(id).spec);
         assert!(read_by_it.standby().is_some() && read_by_it.backup().unwrap().to == "/new");
     }
+    let mode = ServiceMode::ReplicatedJob { max_concurrent: 1, total_completions: 1 };
+    assert_eq!(swarm.put(3, ServiceSpec { mode, ..spec(3, &["three"], &[]) }).spec.labels, Labels::new());
     let before = swarm.get(1).backup;
     swarm.set_release(skep_types::object::OBJECT_FORMAT);
     assert_eq!([1, 2].map(|id| swarm.get(id).spec.labels), [labels(&[(BACKUP, "@hourly")]), Labels::new()]);

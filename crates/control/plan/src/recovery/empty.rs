@@ -1,6 +1,8 @@
 //! Keeps recovered services from starting without their files. A database would accept writes as if it were new.
 
-use skep_options::{GROUP, backup, volume_wait};
+use std::collections::BTreeMap;
+
+use skep_options::{backup, main_service, volume_wait};
 use skep_types::recovery::{Difference, RecoveryPlan, SwarmBackup};
 use skep_types::spec::ServiceMode;
 use skep_types::stack::STOPPED_LABEL;
@@ -12,17 +14,23 @@ pub fn stop_empty(saved: &SwarmBackup, plan: &mut RecoveryPlan) {
     let is_lost =
         |(name, one): &&(String, Difference)| matches!(one, Difference::Empty | Difference::OnlyDumps(_)) && had_files(name);
     let lost: Vec<String> = plan.differences.iter().filter(is_lost).map(|(name, _)| name.clone()).collect();
-    for service in plan.stacks.values_mut().flatten() {
-        let spec = &mut service.spec;
+    let mut lacking = BTreeMap::new();
+    for service in plan.stacks.values().flatten() {
+        let spec = &service.spec;
         let matters =
             |name: &&String| lost.contains(name) && backup::left_out(&spec.task.container).all(|other| other != *name);
         let is_declined = backup::is_off(&spec.labels) || volume_wait(&spec.labels).is_some();
-        // Members of a group follow their main service.
-        if let Some(volume) = service.volumes.iter().find(matters).filter(|_| !is_declined && !spec.labels.contains_key(GROUP))
+        if let Some(volume) = service.volumes.iter().find(matters).filter(|_| !is_declined) {
+            // Members of a group follow their main service.
+            lacking.entry(main_service(spec).unwrap_or(&spec.name).to_owned()).or_insert_with(|| volume.clone());
+        }
+    }
+    for spec in plan.stacks.values_mut().flatten().map(|service| &mut service.spec) {
+        if let Some(volume) = lacking.remove(&spec.name)
             && let ServiceMode::Replicated { replicas: replicas @ 1.. } = &mut spec.mode
         {
             spec.labels.insert(STOPPED_LABEL.to_owned(), std::mem::take(replicas).to_string());
-            plan.differences.push((spec.name.clone(), Difference::Stopped(volume.clone())));
+            plan.differences.push((spec.name.clone(), Difference::Stopped(volume)));
         }
     }
 }

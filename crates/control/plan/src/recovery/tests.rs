@@ -236,7 +236,12 @@ fn service_with_its_own_target_has_valid_labels_in_a_swarm_without_settings() {
 
 #[test]
 fn service_stays_stopped_if_it_has_no_backup_and_has_not_declined_one() {
-    for (label, expected) in [(None, 0), (Some((backup::BACKUP, "off")), 1), (Some((skep_options::VOLUME_WAIT, "0")), 1)] {
+    for (label, expected) in [
+        (None, [0, 1]),
+        (Some((backup::BACKUP, "off")), [1, 1]),
+        (Some((skep_options::VOLUME_WAIT, "0")), [1, 1]),
+        (Some((skep_options::GROUP, "web")), [1, 0]),
+    ] {
         let mut old = swarm(10, 1);
         add(&mut old, "db", Some(NodeId(10)), Vec::new());
         add(&mut old, "web", None, Vec::new());
@@ -247,7 +252,8 @@ fn service_stays_stopped_if_it_has_no_backup_and_has_not_declined_one() {
         labels.extend(label.map(|(label, value)| (label.to_owned(), value.to_owned())));
         let mut plan = planned(&swarm(20, 1), &saved, true).unwrap();
         stop_empty(&saved, &mut plan);
-        assert_eq!(Vec::from_iter(plan.stacks["shop"].iter().map(|one| one.spec.mode.replicas())), [expected, 1], "{label:?}");
+        let replicas = |name| plan.stacks["shop"].iter().find(|one| one.spec.name == name).unwrap().spec.mode.replicas();
+        assert_eq!(["db", "web"].map(replicas), expected, "{label:?}");
     }
 }
 

@@ -2,9 +2,8 @@
 //!
 //! A backup that exists is safe from any label, because it keeps the retention under which it was made. These rules are for later ones.
 
-use skep_options::{EXPIRES, backup, protect};
+use skep_options::{EXPIRES, backup, migrations, protect};
 use skep_types::spec::ServiceSpec;
-use skep_units::retention::Retention;
 
 use super::rules::Checked;
 
@@ -15,14 +14,20 @@ struct Backups {
     names: Vec<String>,
     /// Empty to keep all.
     keep: String,
+    /// True if a label of the service requests them. Otherwise they give way to those of a service that shares the volumes.
+    is_own: bool,
 }
 
 impl Backups {
     /// Reads the labels as the managers complete them.
     fn of(spec: &ServiceSpec, swarm: Option<protect::Target<'_>>) -> Option<Self> {
         let mut labels = spec.labels.clone();
+        let added = migrations::take_added(&mut labels);
+        let given = swarm.filter(|_| !labels.contains_key(EXPIRES)).map(|target| target.missing(&labels)).unwrap_or_default();
+        labels.extend(added.into_iter().filter(|(label, value)| given.get(label) != Some(value)));
+        let is_own = backup::first_label(&labels).is_some();
         if let Some(target) = swarm.filter(|_| !labels.contains_key(EXPIRES)) {
-            labels.extend(target.missing(&spec.labels));
+            labels.extend(target.missing(&labels));
         }
         let get = |label: &str| skep_options::value(&labels, label).unwrap_or_default().trim().to_owned();
         let to = get(backup::TO).trim_end_matches('/').to_owned();
@@ -30,13 +35,7 @@ impl Backups {
             true => backup::volumes(&spec.task.container).map(str::to_owned).collect(),
             false => vec![backup::dump_name(&spec.name)],
         };
-        (!to.is_empty() && !backup::is_off(&labels)).then(|| Self { to, names, keep: get(backup::KEEP) })
-    }
-
-    fn covers(&self, other: &str) -> bool {
-        // The managers refuse an invalid one.
-        let Ok(own) = self.keep.parse::<Retention>() else { return true };
-        other.parse().is_ok_and(|other| own.covers(&other))
+        (!to.is_empty() && !backup::is_off(&labels)).then(|| Self { to, names, keep: get(backup::KEEP), is_own })
     }
 }
 
@@ -48,7 +47,9 @@ pub(super) fn check<'a>(
     swarm: Option<protect::Target<'_>>,
 ) -> Checked {
     let Some(new) = Backups::of(spec, swarm) else { return Ok(()) };
-    let known: Vec<Backups> = known.filter_map(|old| Backups::of(old, swarm)).filter(|old| old.to == new.to).collect();
+    let compared =
+        |old: &ServiceSpec| Backups::of(old, swarm).filter(|its| if new.is_own { its.is_own } else { old.name == spec.name });
+    let known: Vec<Backups> = known.filter_map(compared).filter(|old| old.to == new.to).collect();
     for name in &new.names {
         let mut allowed: Vec<&str> = known.iter().filter(|old| old.names.contains(name)).map(|old| old.keep.as_str()).collect();
         if allowed.is_empty() {
@@ -56,7 +57,7 @@ pub(super) fn check<'a>(
             allowed = if is_of_swarm { vec![protect::KEEP] } else { known.iter().map(|old| old.keep.as_str()).collect() };
         }
         if let Some(present) = allowed.first()
-            && !allowed.iter().any(|keep| new.covers(keep))
+            && !allowed.iter().any(|keep| backup::keeps_as_long(&new.keep, keep))
         {
             let present = if present.is_empty() { "all backups" } else { present };
             return Err(format!(

@@ -320,6 +320,11 @@ fn key_shortens_no_retention() {
     for patch in [of("shop_new", json!({})), of("shop_new", keep("72h,7d,4w,12m")), of("shop_short", keep("2d"))] {
         assert_eq!(swarm.check("shop", &patch), Ok(()));
     }
+    // A service without labels neither shortens the retention of a volume, nor permits that.
+    let mut reader = volume("shop_long");
+    reader["Name"] = json!("shop_reader");
+    assert_eq!(swarm.check("shop", &reader), Ok(()));
+    swarm.deploy("shop", &reader);
     let mut renamed = of("shop_long", json!({}));
     renamed["Name"] = json!("shop_other");
     for patch in [

@@ -192,7 +192,7 @@ fn swarm_of_format_19_is_recovered_from_its_target() {
     assert_eq!(directory_of_wiki(), rows(300));
     hosts.serves("three");
     hosts.bed.await_running(HOST, "both_app", 1);
-    hosts.bed.sh(HOST, "skep service exec tuned_dumped true").fails("no running task");
+    hosts.bed.sh(HOST, "skep service exec tuned_dumped true").fails("no task of service tuned_dumped runs");
     let _ = hosts.bed.sh(HOST, "skep stack start stopped && skep stack start tuned").ok();
     hosts.has_rows(&[("stopped_db.1", 800)]);
     hosts.await_standbys();

@@ -41,6 +41,11 @@ pub(super) async fn read(app: &ApiState, stack: &str, body: StackBody) -> Handle
             "a request with Rollback or Remove cannot have the other of them, or networks, secrets, configs or services",
         ));
     }
+    if body.protect {
+        return Err(refuse(
+            "the managers apply the settings of the swarm themselves: upgrade skep, and run skep protect again",
+        ));
+    }
     match body.rollback {
         Some(rollback) => return of_version(app, stack, rollback).await,
         None if body.remove => return Ok(StackGoal::Removed),

@@ -104,7 +104,7 @@ export function volumesOf(records: readonly VolumeRecord[], services: readonly F
     const dump = files ? undefined : users.find((s) => s.Backup && label(s, "skep.backup.dump"));
     const dumps = Object.values(dump?.Backup?.Volumes ?? {});
     // The backups of a service name its volumes only when the first one is due.
-    const owner = files ?? dump ?? users.find((s) => s.Backup);
+    const owner = files ?? dump ?? users.find((s) => s.Backup && Object.keys(s.Backup.Volumes).length === 0);
     const parts = {
       backup: files?.Backup?.Volumes[record.Name] ?? dumps.find((one) => backupState(one, now).kind !== "running") ?? dumps[0] ?? (owner && {}),
       nextBackup: owner?.Backup?.NextRun,
