@@ -122,6 +122,9 @@ pub struct StandbyDuty {
     pub addr: Option<Ipv4Addr>,
     /// The times of the copies.
     pub times: CopyTimes,
+    /// Time at which the volumes have left this node, if they are to return to their directories on it.
+    #[serde(default)]
+    pub left_at: Option<Time>,
 }
 
 /// The leader's orders for a node. A standby that is missing here does not end: the order may come from a former leader.

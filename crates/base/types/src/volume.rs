@@ -95,8 +95,10 @@ pub struct KeptFiles {
     pub name: String,
     /// The move, standby or restore. Volumes that were put aside together have the same one.
     pub id: crate::MoveId,
-    /// Time at which the files are deleted.
+    /// A day after their replacement.
     pub until: Time,
+    /// True if they are not deleted at that time.
+    pub is_lasting: bool,
     /// Their stamp, if it was put aside with them.
     pub stamp: Option<Stamp>,
     /// Directory with the files.

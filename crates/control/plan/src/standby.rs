@@ -51,6 +51,7 @@ pub fn orders(store: &Store) -> BTreeMap<NodeId, StandbyOrders> {
             let Some(settings) = sharing::settings(store, service, standby) else { continue };
             let addr = store.node(standby.node).and_then(|node| node.dial_addr());
             for (node, is_primary) in [(standby.primary, true), (standby.node, false)] {
+                let left_at = directory::left_at(store, standby).filter(|_| !is_primary);
                 let (standby, service) = (standby.clone(), service.spec.name.clone());
                 all.entry(node).or_default().duties.push(StandbyDuty {
                     standby,
@@ -58,6 +59,7 @@ pub fn orders(store: &Store) -> BTreeMap<NodeId, StandbyOrders> {
                     is_primary,
                     addr,
                     times: settings.times,
+                    left_at,
                 });
             }
             all.entry(standby.node)

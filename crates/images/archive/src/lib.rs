@@ -72,7 +72,7 @@ pub use remove::{remove_entry, remove_tree};
 #[cfg(target_os = "linux")]
 pub use root::{open_below, open_in, open_root, read_in};
 #[cfg(target_os = "linux")]
-pub use size::{data_size, size};
+pub use size::{changed_after, data_size, size};
 #[cfg(target_os = "linux")]
 pub use trim::Trimmed;
 #[cfg(target_os = "linux")]

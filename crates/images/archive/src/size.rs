@@ -1,9 +1,9 @@
-//! Disk usage of a directory.
+//! Disk usage of a directory, and its latest changes.
 
 use std::collections::BTreeSet;
 use std::io;
 use std::os::fd::OwnedFd;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rustix::fs::{FileType, SeekFrom, Stat, fstat, seek};
 use rustix::io::Errno;
@@ -35,6 +35,27 @@ pub fn data_size(dir: &Path) -> io::Result<u64> {
         is_sparse.then(|| data(item, *block).ok()).flatten().unwrap_or(u64::MAX).min(length(stat))
     };
     walk(&open_root(dir)?, 0, &mut BTreeSet::new(), &measure)
+}
+
+/// Returns a file whose content has changed after a time, in seconds since 1970, or else such a directory. The path is relative to `dir`.
+///
+/// # Errors
+/// Those of [`size`].
+pub fn changed_after(dir: &Path, time: i64) -> io::Result<Option<PathBuf>> {
+    fn find(item: &OwnedFd, depth: usize, time: i64) -> io::Result<Option<PathBuf>> {
+        let stat = fstat(item)?;
+        if is(stat.st_mode, FileType::Directory) && depth <= MAX_DEPTH {
+            for name in names(item)? {
+                let Ok(entry) = open_entry(item, os(&name)) else { continue };
+                if let Some(inner) = find(&entry, depth + 1, time)? {
+                    return Ok(Some(std::iter::once(os(&name)).chain(&inner).collect()));
+                }
+            }
+        }
+        // Unpacked files can have any `mtime`, and a change of the owner only sets `ctime`.
+        Ok((stat.st_mtime.min(stat.st_ctime) > time).then(PathBuf::new))
+    }
+    find(&open_root(dir)?, 0, time)
 }
 
 fn length(stat: &Stat) -> u64 {

@@ -40,7 +40,7 @@ pub struct Kept {
     /// ID of that move or restore.
     #[serde(rename = "ID")]
     pub id: String,
-    /// Time of their deletion.
+    /// Time of their deletion. Empty if only a user deletes them.
     pub until: String,
 }
 

@@ -45,6 +45,12 @@ pub(super) fn home<'a>(store: &'a Store, volumes: &'a [String], primary: NodeId)
     (!node.underlay.is_cut_off && volumes.iter().all(is_ready)).then_some(node)
 }
 
+/// Returns the time of the failover, if the volumes of a standby return to its node.
+pub(super) fn left_at(store: &Store, standby: &Standby) -> Option<Time> {
+    home(store, &standby.volumes, standby.primary).filter(|node| node.id == standby.node)?;
+    standby.volumes.iter().find_map(|name| Some(failover(store, name, standby.primary)?.at))
+}
+
 /// True if a task runs with the directory of a volume. It keeps writing to it after a user has renamed it, and no copy has those changes.
 pub(super) fn is_in_use(store: &Store, record: &VolumeRecord) -> bool {
     let name = &record.claim.name;

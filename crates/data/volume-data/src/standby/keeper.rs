@@ -38,6 +38,8 @@ struct State {
     lacks_space: bool,
     installation: Installation,
     error: Option<String>,
+    /// The reason why the volumes must not return to their directories. It does not prevent a takeover from a lost primary.
+    changed: Option<String>,
     /// The image of the task, and the time of the last attempt to get it.
     image: Option<(ImageOrder, Arc<ImageFetch>, Duration)>,
     has_ended: bool,
@@ -70,6 +72,7 @@ impl Keeper {
             lacks_space: false,
             installation,
             error: None,
+            changed: None,
             image: None,
             has_ended: false,
         });
@@ -146,7 +149,7 @@ impl Keeper {
             unheard: state.lease.unheard(now),
             frozen: Vec::new(),
             lacks_space: state.lacks_space,
-            error: state.error.clone().or(unrelated),
+            error: state.error.clone().or(unrelated).or_else(|| state.changed.clone()),
         }
     }
 
@@ -173,6 +176,22 @@ impl Keeper {
             }
         }
         Ok(())
+    }
+
+    /// Names a file that a user has changed in a directory since the failover. The return of its volume would take it away.
+    fn find_change(&self) -> Option<String> {
+        // The task has stopped before this time, but on another clock.
+        let after = lock(&self.state).stored.duty.left_at?.unix_seconds() + 1;
+        let engine = &self.around.engine;
+        self.volumes.iter().find_map(|name| {
+            let directory = engine.volumes.directory_path(name)?;
+            let file = directory.join(skep_archive::changed_after(&directory, after).ok()??);
+            Some(format!(
+                "{} has changed since the failover, so the volume does not return: save that change, and run skep volume move {name} {}",
+                file.display(),
+                engine.facts().hostname
+            ))
+        })
     }
 
     /// Works on the copies, after the previous work has ended.
@@ -240,10 +259,11 @@ impl Keeper {
                 let commit = move |keeper: &Self, copies: &mut VolumeCopies| {
                     keeper.accept_changes()?;
                     copies.commit(time, &digests).map_err(|e| keeper.failure("store the copy", e))?;
+                    let changed = keeper.find_change();
                     {
                         // The passes are on disk, so the copy counts from now on.
                         let mut state = lock(&keeper.state);
-                        state.time = copies.time();
+                        (state.time, state.changed) = (copies.time(), changed);
                         state.lease.copied(is_last_of, released);
                     }
                     copies.apply().map_err(|e| keeper.failure("update the copy", e))?;
@@ -301,7 +321,7 @@ impl Keeper {
         if copies.time().is_none() {
             return Err(conflict("the copy is not complete"));
         }
-        self.volumes.iter().try_for_each(|name| engine.volumes.install_from(self.id, name, &copies.files(name)))
+        self.volumes.iter().try_for_each(|name| engine.volumes.install_standby(self.id, name, &copies.files(name)))
     }
 
     /// Keeps a complete copy for a day. It may be the last one.

@@ -17,7 +17,7 @@ use skep_types::MoveId;
 
 use super::VolumeStore;
 use super::directories::{DirectoryState, StoredDirectory, open_for_return};
-use super::kept::{MOVED, STAMP, unless_missing};
+use super::kept::{LASTING, MOVED, STAMP, unless_missing};
 use super::replaced::copy_tree;
 use crate::files::write_json;
 
@@ -43,8 +43,8 @@ impl VolumeStore {
         self.store_directory(name, StoredDirectory { replacement, ..stored })
     }
 
-    /// Replaces the files in the directory of a volume, and keeps the present ones for a day. Can be repeated.
-    pub(super) fn install_in_place(&self, id: MoveId, name: &str, received: &Path) -> io::Result<()> {
+    /// Replaces the files in the directory of a volume, and keeps the present ones. Can be repeated.
+    pub(super) fn install_in_place(&self, id: MoveId, name: &str, received: &Path, is_lasting: bool) -> io::Result<()> {
         let _turn = crate::lock(&self.replacing);
         self.complete(name)?;
         if self.has_installed(id, name) {
@@ -57,6 +57,9 @@ impl VolumeStore {
         let kept = self.kept(id, name);
         self.discard(&incoming)?;
         Directory::create_of_daemon(&kept)?;
+        if is_lasting {
+            write_json(&kept.join(LASTING), &true, true)?;
+        }
         if let (Some(DirectoryState::Intact), Ok(info)) = (self.directory_state(name), self.get(name)) {
             write_json(&kept.join(STAMP), &info.stamp, true)?;
         }

@@ -33,6 +33,8 @@ pub(super) const KEPT: &str = ".kept";
 pub(super) const MOVED: &str = "moved";
 /// Name of the file with the stamp of replaced files.
 pub(super) const STAMP: &str = "stamp";
+/// Name of the file that marks replaced files which only a user deletes.
+pub(super) const LASTING: &str = "lasting";
 /// Time in seconds for which replaced files are kept.
 pub(super) const KEEP: i64 = 86_400;
 
@@ -163,7 +165,7 @@ impl VolumeStore {
     /// # Errors
     /// When the received files are missing, or the disk reports an error.
     pub fn install(&self, id: MoveId, name: &str) -> Result<()> {
-        self.install_from(id, name, &self.received(id, name))
+        self.install_from(id, name, &self.received(id, name), false)
     }
 
     /// Like [`install`](Self::install), for the files of another node. They get an origin of their own until a task claims them. With that
@@ -183,24 +185,35 @@ impl VolumeStore {
         read_json(&self.find_kept(id, name)?.join(STAMP)).ok()
     }
 
-    /// Like [`install`](Self::install), with the files in another directory.
+    /// Like [`install`](Self::install), with the copy of a standby. No user has ordered this, so the files in a user's directory stay
+    /// until one removes them.
     ///
     /// # Errors
     /// Those of [`install`](Self::install), and 409 if the volume has its files elsewhere.
-    pub fn install_from(&self, id: MoveId, name: &str, received: &Path) -> Result<()> {
+    pub fn install_standby(&self, id: MoveId, name: &str, copy: &Path) -> Result<()> {
+        self.install_from(id, name, copy, true)
+    }
+
+    /// Returns the directory of a user that has the files of a volume.
+    pub fn directory_path(&self, name: &str) -> Option<PathBuf> {
+        Some(self.directory(name)?.directory.path.into())
+    }
+
+    fn install_from(&self, id: MoveId, name: &str, received: &Path, is_lasting: bool) -> Result<()> {
         let (info, _) = self.create(VolumeParameters { name: name.to_owned(), ..VolumeParameters::default() })?;
         if !info.is_plain() {
             return Err(conflict(format!("this node has a volume {name} whose options place its files elsewhere: remove it")));
         }
-        self.swap_in(id, name, received).map_err(|e| internal(&format!("use the received files of volume {name}"), e))?;
+        let installed = match self.directory(name) {
+            Some(_) => self.install_in_place(id, name, received, is_lasting),
+            None => self.swap_in(id, name, received),
+        };
+        installed.map_err(|e| internal(&format!("use the received files of volume {name}"), e))?;
         self.note_change(&info);
         Ok(())
     }
 
     fn swap_in(&self, id: MoveId, name: &str, received: &Path) -> io::Result<()> {
-        if self.directory(name).is_some() {
-            return self.install_in_place(id, name, received);
-        }
         let volume = self.root.join(name);
         let (data, moved) = (volume.join("_data"), volume.join(MOVED));
         if self.has_installed(id, name) {
@@ -281,7 +294,7 @@ impl VolumeStore {
         let Ok(entries) = fs::read_dir(self.root.join(KEPT)) else { return };
         for path in entries.flatten().map(|entry| entry.path()) {
             let until = path.file_name().and_then(|name| name.to_str()?.split('@').nth(1)?.parse::<i64>().ok());
-            if until.is_some_and(|until| until <= now) {
+            if until.is_some_and(|until| until <= now) && !(path.join(LASTING).exists() && path.join("_data").exists()) {
                 match remove_tree(&path) {
                     Ok(()) => tracing::info!(path = %path.display(), "volumes: deleted files that were replaced a day ago"),
                     Err(error) => {

@@ -9,7 +9,7 @@ use skep_types::volume::{KeptFiles, VolumeInfo};
 use skep_types::{MoveId, Time};
 
 use super::VolumeStore;
-use super::kept::{KEEP, KEPT};
+use super::kept::{KEEP, KEPT, LASTING};
 use crate::error::{Result, internal, invalid, not_found};
 use crate::files::{read_json, write_json};
 
@@ -26,7 +26,8 @@ fn read(dir: &Path) -> Option<KeptFiles> {
     let id = parts.next()?.parse().ok()?;
     let stamp = read_json::<VolumeInfo>(&dir.join(super::RECORD_FILE)).ok().map(|info| info.stamp);
     let until = Time::from_unix_seconds(until);
-    Some(KeptFiles { name, id, until, stamp, path: dir.join("_data") }).filter(|kept| kept.path.is_dir())
+    let is_lasting = dir.join(LASTING).exists();
+    Some(KeptFiles { name, id, until, is_lasting, stamp, path: dir.join("_data") }).filter(|kept| kept.path.is_dir())
 }
 
 /// Returns the time of the last change that replaced files contain, in whole seconds. A standby can end long after its last copy.
@@ -96,7 +97,7 @@ impl VolumeStore {
 pub fn copy_kept(kept: &KeptFiles, to: TreeReceiver, is_cancelled: &(dyn Fn() -> bool + Sync)) -> io::Result<u64> {
     let size = copy_tree(&kept.path, to, is_cancelled)?;
     // Files that expire or are deleted meanwhile would give a copy with only a part of them.
-    match kept.path.is_dir() && kept.until > crate::now() {
+    match kept.path.is_dir() && (kept.is_lasting || kept.until > crate::now()) {
         true => Ok(size),
         false => Err(io::Error::other("the replaced files were deleted meanwhile")),
     }

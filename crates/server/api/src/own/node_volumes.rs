@@ -76,7 +76,8 @@ pub(crate) async fn kept(State(app): State<ApiState>, QueryFields(query): QueryF
     for (kept, size) in app.volumes.kept(MEASURING).await {
         let volume = VolumeInfo { name: kept.name, ..VolumeInfo::default() };
         if !select(&app, vec![volume.clone()], query.filters.as_deref()).await?.is_empty() {
-            let kept = Some(Kept { id: kept.id.to_string(), until: kept.until.rfc3339() });
+            let until = if kept.is_lasting { String::new() } else { kept.until.rfc3339() };
+            let kept = Some(Kept { id: kept.id.to_string(), until });
             rows.push(NodeVolume { kept, ..row(&volume, &[], size) });
         }
     }

@@ -94,7 +94,7 @@ fn old_copies(copies: &[NodeCopy]) -> String {
 
 pub(super) fn status(volume: &NodeVolume) -> String {
     if let Some(kept) = &volume.kept {
-        let until = parse_local(&kept.until).map(rfc3339_seconds).unwrap_or_default();
+        let until = parse_local(&kept.until).map_or_else(|| "you remove it".to_owned(), rfc3339_seconds);
         return format!("kept as {} until {until}", short_id(&kept.id));
     }
     match volume.standby.as_ref().and_then(|copy| copy.time.as_deref()) {

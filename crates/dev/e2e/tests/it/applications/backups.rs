@@ -99,6 +99,7 @@ fn protected_directory_survives_its_node_and_returns() {
     assert_eq!((away("cat /d/rows").ok(), shop.rows()), ("12".to_owned(), "1".to_owned()));
     shop.bed.power_on("manager");
     wait("the return", || that(shop.rows() == "12" && shop.host("shop_db") == "manager", shop.skep("why shop_db").out));
+    assert!(shop.skep("volume ls --swarm --all").ok().contains("until you remove it"));
 
     let _ = shop.skep(&format!("volume restore --yes {}", shop.volume())).ok();
     assert_eq!(shop.rows(), "1");
@@ -128,6 +129,28 @@ fn protected_directory_survives_its_node_and_returns() {
 
     let _ = shop.skep("protect --off --yes").ok();
     assert!(!shop.skep("service inspect -f {{.Spec.Labels}} shop_db").ok().contains("skep.backup"));
+}
+
+#[test]
+fn directory_that_has_changed_since_its_failover_returns_only_on_request() {
+    needs!();
+    let shop = Project::of(Testbed::swarm_with_defaults(3, 3));
+    shop.write("data/rows", "1");
+    let _ = shop.up("services: {db: {<<: *idle, volumes: ['./data:/d']}}", "").ok();
+    let _ = shop.skep("protect").ok();
+    shop.await_why("is up to date");
+    shop.bed.power_off("manager");
+    let away = || shop.bed.skep("worker1", &["service", "exec", "shop_db", "sh", "-c", "printf 2 > /d/rows"]);
+    wait("the standby", || that(away().code == 0, "no task"));
+    shop.bed.power_on("manager");
+    wait("the refusal", || {
+        shop.write("data/scan.pdf", "invoice");
+        let why = shop.skep("why shop_db").out;
+        that(why.contains("data/scan.pdf has changed since the failover"), why)
+    });
+    assert!(shop.host("shop_db") != "manager" && shop.directory.join("data/scan.pdf").exists());
+    let _ = shop.skep(&format!("volume move {} manager", shop.volume())).ok();
+    assert_eq!(shop.rows(), "2");
 }
 
 #[test]

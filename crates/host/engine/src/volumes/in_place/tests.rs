@@ -62,6 +62,18 @@ impl Host {
 }
 
 #[test]
+fn files_that_a_standby_has_replaced_do_not_expire() {
+    for (host, is_standby) in Host::both().into_iter().zip([true, false]) {
+        let received = host.volumes.received(MOVE, "v");
+        if is_standby { host.volumes.install_standby(MOVE, "v", &received) } else { host.volumes.install(MOVE, "v") }.unwrap();
+        let kept = host.volumes.find_kept(MOVE, "v").unwrap();
+        fs::rename(&kept, kept.with_file_name(format!("v@1@{MOVE}"))).unwrap();
+        host.volumes.expire();
+        assert_eq!(host.volumes.all_kept().iter().any(|kept| kept.is_lasting && kept.path.join("old").exists()), is_standby);
+    }
+}
+
+#[test]
 fn received_files_arrive_in_the_same_directory_until_the_move_is_cancelled() {
     for host in Host::both() {
         let before = fs::metadata(host.dir.path()).unwrap();
