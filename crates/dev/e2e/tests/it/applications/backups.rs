@@ -307,6 +307,8 @@ fn swarm_has_target_key_and_zone_for_all_services() {
     let _ = shop.skep("volume backup shop_data").ok();
 
     let _ = shop.skep("protect --off --yes").ok();
+    assert_eq!(shop.up(&file, "").ok(), "Stack shop is up to date");
     let _ = shop.skep("volume backup shop_data").ok();
-    shop.up(&file, "").fails("skep protect --to");
+    let new = "service create --name new --mount src=new,dst=/d -l skep.backup=@daily busybox:1.28 sleep 9999";
+    shop.skep(new).fails("skep protect --to");
 }
