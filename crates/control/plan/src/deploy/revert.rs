@@ -2,7 +2,7 @@
 //!
 //! | The new version has run on the files of its service | Result |
 //! |---|---|
-//! | with another image, and the failure is not its own | it stays |
+//! | with another image, and the failure is that of another service or of its node | it stays |
 //! | with another image of a registry, and the user cancels | it stays, because only the plan of a rollback can ask |
 //! | otherwise | it is taken back, and returns if the previous version does not run |
 
@@ -139,8 +139,9 @@ fn take_back(
         (StepChange::Update, Some(service), Some(previous)) if is_rolled_back(&service) || may_return(&service) => {
             let readiness = readiness::of_service(writer.tables(), &service, now);
             let spec = &service.spec;
-            let runs =
-                readiness <= Readiness::Pending && !is_rolled_back(&service) && !spec.mode.is_job() && !spec.mode.is_stopped();
+            let is_interrupted = readiness > Readiness::Pending && has_run_well(writer.tables(), &service);
+            let is_working = readiness <= Readiness::Pending || is_interrupted;
+            let runs = is_working && !is_rolled_back(&service) && !spec.mode.is_job() && !spec.mode.is_stopped();
             let has_written = runs && spec.task.container.writes_files() && !situation.has_bad_build(previous, spec);
             let is_on_request = step.error.is_empty() && situation.is_cancelled && !situation.is_being_removed;
             if has_written && is_on_request && is_risky_return(previous, spec) && has_started(writer.tables(), &service) {
@@ -148,9 +149,10 @@ fn take_back(
                 add_error(step, &format!("{} keeps its new image. To take it back anyway, repeat the rollback", spec.name));
                 return Ok(StepState::Kept);
             }
-            let is_for_another = step.error.is_empty() && !situation.is_cancelled && !situation.is_being_removed;
+            let is_for_another =
+                (step.error.is_empty() || is_interrupted) && !situation.is_cancelled && !situation.is_being_removed;
             let stays = has_written && is_for_another && is_upgrade(previous, spec);
-            if stays && step.state == StepState::Applied && readiness > Readiness::Stable {
+            if stays && step.state == StepState::Applied && readiness > Readiness::Stable && !is_interrupted {
                 // It may be converting its files, or still fail.
                 return Ok(StepState::Applied);
             }
@@ -165,6 +167,11 @@ fn take_back(
 fn has_started(store: &Store, service: &Service) -> bool {
     let mut tasks = store.tasks_of_service(service.id).filter(|task| task.revision == service.revision);
     tasks.any(|task| task.running_since.is_some() || task.status.state == TaskState::Starting)
+}
+
+/// True if it has begun to run, and no task of it has ended by its own fault.
+fn has_run_well(store: &Store, service: &Service) -> bool {
+    has_started(store, service) && !store.ended(service.id, service.revision).any(|task| crate::restart::is_attempt(task))
 }
 
 fn restore(step: &DeployStep, service: &Service, previous: &ServiceSpec, writer: &mut dyn ServiceWriter) -> Result<(), String> {

@@ -10,7 +10,6 @@ use skep_types::spec::{FailureAction, UpdateOrder};
 
 use super::{Update, endpoints_compatible, next_revision};
 use crate::draft::Draft;
-use crate::slot::ended_on_its_own;
 use crate::{allocate, has_stopped, placement, restart, scale};
 
 impl Update {
@@ -49,6 +48,11 @@ impl Update {
                 // The task waits for the previous one, which may hold the port or resources that it needs.
                 return false;
             }
+            let has_run = |other: &Arc<Task>| other.revision == task.revision && other.running_since.is_some();
+            if task.home.is_some() && draft.tables.tasks_of_slot(service.id, task.slot_key()).any(has_run) {
+                // It waits for the node of files that the new version may have converted.
+                return false;
+            }
             let due = self.placed_by(task);
             if task.status.err.is_some() && draft.now < due {
                 draft.wake_slot(due, service.id, task.slot_key());
@@ -59,7 +63,7 @@ impl Update {
         }
         task.status.state > TaskState::Running
             // Tasks that were stopped on request or lost with their node do not count as failed.
-            && ended_on_its_own(task)
+            && restart::is_attempt(task)
             && !has_done_its_work(draft, service, task)
             && task.running_since.is_none_or(|at| task.status.timestamp < at.after(self.config.monitor))
     }

@@ -240,6 +240,29 @@ fn new_image_that_runs_on_its_files_stays_when_another_service_fails() {
 }
 
 #[test]
+fn new_image_stays_if_its_node_is_lost_after_its_start() {
+    for others in [&[][..], &["web crash"]] {
+        let mut bed = Testbed::new(2);
+        bed.deploy(&["db one files", "web one"]);
+        let mut deploy = bed.begin_deploy(&[&["db two files"], others].concat(), &[]);
+        while !bed.images().contains("db:two") {
+            bed.deploy_for_a_second(&mut deploy);
+        }
+        let db = |bed: &Testbed| Arc::clone(bed.store.service_by_name("db").unwrap());
+        let holder = bed.store.tasks_of_service(db(&bed).id).find_map(|task| task.node).unwrap();
+        let node = Node { state: NodeState::Down, ..Node::clone(bed.store.node(holder).unwrap()) };
+        Testbed::write(&mut bed, vec![Op::PutNode(Box::new(node))]);
+        bed.finish_deploy(&mut deploy);
+        (0..60).for_each(|_| bed.deploy_for_a_second(&mut deploy));
+        assert_eq!(
+            (deploy.steps[0].state, db(&bed).spec.task.container.image.as_str()),
+            (StepState::Kept, "two"),
+            "{others:?}"
+        );
+    }
+}
+
+#[test]
 fn new_version_returns_if_the_previous_one_cannot_read_its_files() {
     let mut bed = Testbed::new(2);
     bed.deploy(&["db one files built format1", "web one built"]);
