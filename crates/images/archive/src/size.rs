@@ -37,7 +37,7 @@ pub fn data_size(dir: &Path) -> io::Result<u64> {
     walk(&open_root(dir)?, 0, &mut BTreeSet::new(), &measure)
 }
 
-/// Returns a file whose content has changed after a time, in seconds since 1970, or else such a directory. The path is relative to `dir`.
+/// Returns a file whose content has changed after a time, in nanoseconds since 1970, or else such a directory, relative to `dir`.
 ///
 /// # Errors
 /// Those of [`size`].
@@ -53,7 +53,8 @@ pub fn changed_after(dir: &Path, time: i64) -> io::Result<Option<PathBuf>> {
             }
         }
         // Unpacked files can have any `mtime`, and a change of the owner only sets `ctime`.
-        Ok((stat.st_mtime.min(stat.st_ctime) > time).then(PathBuf::new))
+        let (seconds, rest) = (stat.st_mtime, stat.st_mtime_nsec).min((stat.st_ctime, stat.st_ctime_nsec));
+        Ok((i128::from(seconds) * 1_000_000_000 + i128::from(rest) > i128::from(time)).then(PathBuf::new))
     }
     find(&open_root(dir)?, 0, time)
 }

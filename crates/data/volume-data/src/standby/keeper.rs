@@ -21,6 +21,9 @@ use crate::moving::{ImageFetch, PieceReader, RESERVE, blocking, reason_of};
 /// Interval at which the image is checked, and fetched again after a failure. Unused images are deleted after a day.
 const IMAGE_CHECK: Duration = Duration::from_secs(60);
 
+/// Time by which this node's clock may be ahead of the leader's. With more, the last write of a task can prevent the return of its volume.
+const CLOCK_ERROR: Duration = Duration::from_millis(100);
+
 /// Progress of turning the copy into volumes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Installation {
@@ -180,8 +183,7 @@ impl Keeper {
 
     /// Names a file that a user has changed in a directory since the failover. The return of its volume would take it away.
     fn find_change(&self) -> Option<String> {
-        // The task has stopped before this time, but on another clock.
-        let after = lock(&self.state).stored.duty.left_at?.unix_seconds() + 1;
+        let after = lock(&self.state).stored.duty.left_at?.after(CLOCK_ERROR).0;
         let engine = &self.around.engine;
         self.volumes.iter().find_map(|name| {
             let directory = engine.volumes.directory_path(name)?;
