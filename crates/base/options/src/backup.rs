@@ -97,15 +97,21 @@ pub fn left_out(container: &ContainerSpec) -> impl Iterator<Item = &str> {
     container.mounts.iter().filter(|mount| is_off(&mount.volume_labels)).map(|mount| mount.source.as_str())
 }
 
+/// True if a volume is one of those that are [`left_out`].
+#[must_use]
+pub fn leaves_out(container: &ContainerSpec, volume: &str) -> bool {
+    left_out(container).any(|name| name == volume)
+}
+
 /// Returns the [`volumes`] that are not [`left_out`].
 pub fn saved(container: &ContainerSpec) -> impl Iterator<Item = &str> {
-    volumes(container).filter(|name| left_out(container).all(|other| other != *name))
+    volumes(container).filter(|name| !leaves_out(container, name))
 }
 
 /// True if no volume of a container that has files on its node should have backups.
 #[must_use]
 pub fn are_all_left_out(container: &ContainerSpec) -> bool {
-    on_node(container).all(|name| left_out(container).any(|other| other == name))
+    on_node(container).all(|name| leaves_out(container, name))
 }
 
 /// Checks the labels of a volume.

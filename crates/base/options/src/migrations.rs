@@ -12,6 +12,13 @@ pub fn take_added(service: &mut Labels) -> Labels {
     added.split(',').filter_map(|label| service.remove_entry(label)).collect()
 }
 
+/// Returns the added labels that a user has changed since. They now belong to the service.
+#[must_use]
+pub fn changed(mut added: Labels, given: &Labels) -> Labels {
+    added.retain(|label, value| given.get(label) != Some(value));
+    added
+}
+
 /// Adds labels to a service that has none of them.
 pub fn add(service: &mut Labels, given: &Labels) {
     if !given.is_empty() {

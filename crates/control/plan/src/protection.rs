@@ -113,11 +113,9 @@ fn need_of_node(spec: &ServiceSpec) -> Option<String> {
 pub fn apply(store: &Store, stored: Option<&Service>, service: &mut Service) {
     let added = migrations::take_added(&mut service.spec.labels);
     let mut given = resolve(store, &service.spec, stored);
-    // A user has changed these, or the swarm no longer gives them.
-    let mut own = added;
-    own.retain(|label, value| {
-        given.labels.get(label) != Some(value) && stored.and_then(|stored| stored.given(label)) != Some(value)
-    });
+    let mut own = migrations::changed(added, &given.labels);
+    // The swarm has given these, and no longer does.
+    own.retain(|label, value| stored.and_then(|stored| stored.given(label)) != Some(value));
     if !own.is_empty() {
         service.spec.labels.extend(own);
         given = resolve(store, &service.spec, stored);

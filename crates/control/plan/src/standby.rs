@@ -51,7 +51,7 @@ pub fn orders(store: &Store) -> BTreeMap<NodeId, StandbyOrders> {
             let Some(settings) = sharing::settings(store, service, standby) else { continue };
             let addr = store.node(standby.node).and_then(|node| node.dial_addr());
             for (node, is_primary) in [(standby.primary, true), (standby.node, false)] {
-                let left_at = directory::left_at(store, standby).filter(|_| !is_primary);
+                let left_at = if is_primary { None } else { directory::left_at(store, standby) };
                 let (standby, service) = (standby.clone(), service.spec.name.clone());
                 all.entry(node).or_default().duties.push(StandbyDuty {
                     standby,

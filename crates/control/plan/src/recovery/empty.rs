@@ -17,8 +17,7 @@ pub fn stop_empty(saved: &SwarmBackup, plan: &mut RecoveryPlan) {
     let mut lacking = BTreeMap::new();
     for service in plan.stacks.values().flatten() {
         let spec = &service.spec;
-        let matters =
-            |name: &&String| lost.contains(name) && backup::left_out(&spec.task.container).all(|other| other != *name);
+        let matters = |name: &&String| lost.contains(name) && !backup::leaves_out(&spec.task.container, name);
         let is_declined = backup::is_off(&spec.labels) || volume_wait(&spec.labels).is_some();
         if let Some(volume) = service.volumes.iter().find(matters).filter(|_| !is_declined) {
             // Members of a group follow their main service.

@@ -3,7 +3,7 @@
 //! A backup that exists is safe from any label, because it keeps the retention under which it was made. These rules are for later ones.
 
 use skep_options::{EXPIRES, backup, migrations, protect};
-use skep_types::spec::ServiceSpec;
+use skep_types::spec::{Labels, ServiceSpec};
 
 use super::rules::Checked;
 
@@ -23,12 +23,12 @@ impl Backups {
     fn of(spec: &ServiceSpec, swarm: Option<protect::Target<'_>>) -> Option<Self> {
         let mut labels = spec.labels.clone();
         let added = migrations::take_added(&mut labels);
-        let given = swarm.filter(|_| !labels.contains_key(EXPIRES)).map(|target| target.missing(&labels)).unwrap_or_default();
-        labels.extend(added.into_iter().filter(|(label, value)| given.get(label) != Some(value)));
+        let target = if labels.contains_key(EXPIRES) { None } else { swarm };
+        let given = |labels: &Labels| target.map(|target| target.missing(labels)).unwrap_or_default();
+        labels.extend(migrations::changed(added, &given(&labels)));
         let is_own = backup::first_label(&labels).is_some();
-        if let Some(target) = swarm.filter(|_| !labels.contains_key(EXPIRES)) {
-            labels.extend(target.missing(&labels));
-        }
+        // A target of its own changes what the swarm gives.
+        labels.extend(given(&labels));
         let get = |label: &str| skep_options::value(&labels, label).unwrap_or_default().trim().to_owned();
         let to = get(backup::TO).trim_end_matches('/').to_owned();
         let names = match get(backup::DUMP).is_empty() {
