@@ -46,6 +46,12 @@ pub fn is_wanted(service: &Service) -> bool {
     is_requested(&service.spec.labels) || service.given(COPIES).is_some()
 }
 
+/// True if a service is meant to continue on its standby without a command.
+#[must_use]
+pub fn fails_over(service: &Service) -> bool {
+    is_requested(&service.spec.labels) || (service.given(COPIES).is_some() && service.tie().is_none())
+}
+
 /// Returns the age that the copies of a service with these labels should not exceed.
 #[must_use]
 pub fn interval(service: &Labels) -> Duration {

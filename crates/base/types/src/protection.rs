@@ -14,6 +14,9 @@ pub struct SwarmProtection {
     /// The reason why the swarm gives it no standby.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub no_standby: Option<String>,
+    /// The reason why it needs its node. Its standby then takes over only on request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tie: Option<String>,
     /// The reason why the swarm gives it no backups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub no_backups: Option<String>,
@@ -24,6 +27,12 @@ impl Service {
     #[must_use]
     pub fn given(&self, label: &str) -> Option<&str> {
         self.protection.as_ref()?.labels.get(label).map(String::as_str)
+    }
+
+    /// Returns the reason why the standby of the service does not take over automatically.
+    #[must_use]
+    pub fn tie(&self) -> Option<&str> {
+        self.protection.as_ref()?.tie.as_deref()
     }
 
     /// Returns a label of the spec, or else the option that the swarm gives in its place.

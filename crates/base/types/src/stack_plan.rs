@@ -288,6 +288,8 @@ pub enum Question {
     Unprotected(Protection),
     /// It loses the standby or the backups that the swarm gives it, for this reason.
     LeftOut(Protection, String),
+    /// Its standby no longer takes over automatically, for this reason.
+    Tied(String),
     /// This path had a volume without a name, and gets a named one.
     NamedVolume(String),
     /// The same for a volume that the image declares.

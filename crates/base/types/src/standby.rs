@@ -14,7 +14,7 @@ use crate::{MoveId, NodeId, Time};
 pub enum StandbyStep {
     /// The primary may run without a lease, so the standby does not take over automatically.
     Outdated,
-    /// The standby has a complete copy, and the primary runs only with its lease.
+    /// The standby has a complete copy. Unless it [is manual](Standby::is_manual), the primary runs only with its lease.
     Current,
     /// The standby grants no lease, and waits for the end of the last one.
     TakingOver,
@@ -63,6 +63,9 @@ pub struct Standby {
     /// A user has ordered the takeover, and accepts a copy of this age.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepted_age: Option<Duration>,
+    /// The service is stopped, or tied to the primary. It needs no lease, so the standby takes over only when a user orders that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_manual: bool,
 }
 
 /// A standby that has taken over.

@@ -43,6 +43,7 @@ pub fn question(name: &str, question: &Question) -> String {
         Question::UnknownSpec => format!("{name} is not rolled back, because its settings at that time are no longer known"),
         Question::LeftOut(Protection::Backups, cause) => format!("{name} will get no further backups: {cause}"),
         Question::LeftOut(_, cause) => format!("{name} will lose its standby: {cause}"),
+        Question::Tied(cause) => format!("{name} will no longer fail over automatically: {cause}"),
         Question::Unprotected(protection) => {
             let effect = match protection {
                 Protection::Login => "it will need no login",
@@ -149,6 +150,7 @@ pub fn placement(cause: &PlacementCause) -> String {
         }
         PlacementCause::Bind(path, cause) => format!("{path} can have neither a standby nor backups: {}", unfit(*cause)),
         PlacementCause::NoStandby(cause) => format!("gets no standby: {cause}"),
+        PlacementCause::ManualStandby(cause) => format!("its standby takes over only with skep volume use: {cause}"),
         PlacementCause::NoBackups(cause) => format!("gets no backups: {cause}"),
     }
 }

@@ -145,10 +145,10 @@ impl Constraint {
         Some(Box::new(store.nodes_with(tag)))
     }
 
-    /// Returns the constraint that binds tasks to the node `to`, if this one binds them to `from`.
-    fn moved(&self, from: &Node, to: &Node) -> Option<String> {
+    /// Returns the constraint that binds tasks to a node, if this one binds them to any.
+    fn moved(&self, to: &Node) -> Option<String> {
         let field = self.field.as_ref().filter(|field| matches!(field, NodeField::Id | NodeField::Hostname))?;
-        (self.equal && self.fits(from)).then(|| format!("{}=={}", self.key, field.of(to)))
+        self.equal.then(|| format!("{}=={}", self.key, field.of(to)))
     }
 
     /// Returns the end of a sentence about a node that does not satisfy the constraint: the value that it has instead.
@@ -170,7 +170,16 @@ fn label<'a>(labels: &'a skep_types::spec::Labels, key: &str) -> &'a str {
 /// Returns constraints in which those that bind tasks to the node `from` bind them to `to` instead.
 #[must_use]
 pub fn repinned(constraints: &[String], from: &Node, to: &Node) -> Vec<String> {
-    let moved = |text: &String| Constraint::parse(text).ok().and_then(|constraint| constraint.moved(from, to));
+    rebound(constraints, to, |constraint| constraint.fits(from))
+}
+
+/// Returns constraints in which those that bind tasks to a single node bind them to this one. The former node may have been removed.
+pub(crate) fn bound_to(constraints: &[String], node: &Node) -> Vec<String> {
+    rebound(constraints, node, |constraint| !constraint.fits(node))
+}
+
+fn rebound(constraints: &[String], to: &Node, is_selected: impl Fn(&Constraint) -> bool) -> Vec<String> {
+    let moved = |text: &String| Constraint::parse(text).ok().filter(&is_selected)?.moved(to);
     constraints.iter().map(|text| moved(text).unwrap_or_else(|| text.clone())).collect()
 }
 

@@ -1,6 +1,7 @@
 //! Passes the standby of shared volumes on. One of their services stores it for all, and the others must not lose it when that one stops or
 //! is removed.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use skep_state::{ObjectKey, Op, Store, Transaction};
@@ -8,7 +9,7 @@ use skep_types::ServiceId;
 use skep_types::object::Service;
 use skep_types::standby::Standby;
 
-use crate::standby;
+use crate::standby::{self, Fitness, fitness};
 use crate::volume::User;
 
 /// The next state of the services that take something over.
@@ -21,7 +22,7 @@ impl Heirs {
     pub fn of_removed(store: &Store, old: &Service) -> Self {
         let mut heirs = Self::default();
         for standby in &old.standbys {
-            heirs.take_standby(store, old, standby);
+            heirs.take_standby(store, old, standby, Fitness::None);
         }
         heirs
     }
@@ -30,14 +31,13 @@ impl Heirs {
         self.0.get(&user.service.id).unwrap_or(&user.service)
     }
 
-    /// Gives a standby of `old` to another service that relies on it and has a task. Returns false if there is none.
-    pub(crate) fn take_standby(&mut self, store: &Store, old: &Service, standby: &Standby) -> bool {
-        let can_store = |user: &User| {
-            store.options(user.service.id).standby().is_some()
-                && standby::needs_node(store, &user.service, user.slot)
-                && self.current(user).standbys.iter().all(|own| own.slot != user.slot)
-        };
-        let Some(user) = standby::other_users(store, old, standby).into_iter().find(can_store) else { return false };
+    /// Gives a standby of `old` to the fittest other user, if that exceeds `present`. Returns false if there is none.
+    pub(crate) fn take_standby(&mut self, store: &Store, old: &Service, standby: &Standby, present: Fitness) -> bool {
+        let rank = |user: &User| fitness(store, &user.service, user.slot);
+        let can_store =
+            |user: &User| rank(user) > present && self.current(user).standbys.iter().all(|own| own.slot != user.slot);
+        let users = standby::other_users(store, old, standby).into_iter().filter(can_store);
+        let Some(user) = users.min_by_key(|user| Reverse(rank(user))) else { return false };
         let heir = self.0.entry(user.service.id).or_insert_with(|| Service::clone(&user.service));
         heir.standbys.push(Standby { slot: user.slot, ..standby.clone() });
         true

@@ -358,18 +358,22 @@ fn failure(state: &VolumeMove, text: String) -> Verdict {
     if state.failures + 1 < MAX_FAILURES { Verdict::Repeat(text) } else { Verdict::Cancel(text) }
 }
 
-/// Binds a service that is bound to the node `from` to `to` instead, also after a rollback. Its revision stays the same, so the planner
-/// replaces no other task.
+/// Binds a service that is bound to the node `from` to `to` instead.
 fn repin(store: &Store, service: &mut Service, from: NodeId, to: NodeId) -> Option<Op> {
     let (from, to) = (store.node(from)?, store.node(to)?);
     let edit = |spec: &mut ServiceSpec| {
         let constraints = &mut spec.task.placement.constraints;
         *constraints = repinned(constraints, from, to);
     };
+    Some(revise(service, edit))
+}
+
+/// Changes the spec of a service, also for a rollback. Its revision stays the same, so the planner replaces no other task.
+pub(crate) fn revise(service: &mut Service, edit: impl Fn(&mut ServiceSpec)) -> Op {
     edit(&mut service.spec);
     service.previous_spec.as_deref_mut().into_iter().for_each(edit);
     let spec = Arc::new(service.spec.task.clone());
-    Some(Op::PutRevision { service: service.id, revision: service.revision, spec })
+    Op::PutRevision { service: service.id, revision: service.revision, spec }
 }
 
 /// Returns the transaction for a verdict. `None` if nothing changes.

@@ -9,7 +9,7 @@ mod tests;
 use std::path::Path;
 
 use skep_options::protect::Settings;
-use skep_options::standby::{COPIES, FREEZE, INTERVAL, MAX_AGE};
+use skep_options::standby::{COPIES, FREEZE, INTERVAL, MAX_AGE, is_requested};
 use skep_options::{EXPIRES, ServiceOptions, backup, migrations};
 use skep_state::Store;
 use skep_types::Time;
@@ -60,10 +60,14 @@ fn resolve(store: &Store, spec: &ServiceSpec, stored: Option<&Service>) -> Swarm
         let copies = Labels::from([(COPIES.to_owned(), "2".to_owned())]);
         let has_own_times = [INTERVAL, FREEZE, MAX_AGE].iter().any(|label| spec.labels.contains_key(*label));
         let error = || cause(ServiceOptions::with(spec, &copies).standby.err()).filter(|_| !has_own_times);
-        given.no_standby = namesake.or_else(|| need_of_node(spec)).or_else(error);
+        let mut tie = need_of_node(spec);
+        given.no_standby = namesake.or_else(|| tie.take_if(|_cause| has_previous_manager(store))).or_else(error);
         if given.no_standby.is_none() {
             given.labels.extend(copies);
+            given.tie = tie;
         }
+    } else if is_requested(&spec.labels) && pin(spec).is_some() && !has_previous_manager(store) {
+        given.tie = need_of_node(spec);
     }
     given
 }
@@ -90,10 +94,15 @@ fn namesake(store: &Store, service: &Service) -> Option<String> {
     Some(format!("another service has other files under the name {name}: copy these to a volume with a name of its own"))
 }
 
+/// Returns the constraint that permits a single node.
+pub(crate) fn pin(spec: &ServiceSpec) -> Option<&String> {
+    spec.task.placement.constraints.iter().find(|constraint| Placement::names_node(constraint))
+}
+
 /// Returns the reason why a service cannot continue on another node.
 fn need_of_node(spec: &ServiceSpec) -> Option<String> {
     let container = &spec.task.container;
-    let constraint = spec.task.placement.constraints.iter().find(|constraint| Placement::names_node(constraint));
+    let constraint = pin(spec);
     // `skep up` adds a constraint unless all nodes have the path. Other clients do not check that.
     let is_checked = constraint.is_none() && container.labels.contains_key(COMPOSE_LABEL);
     let mut binds = container.mounts.iter().filter(|mount| mount.kind == MountKind::Bind && !is_checked);
@@ -127,10 +136,15 @@ pub fn apply(store: &Store, stored: Option<&Service>, service: &mut Service) {
     service.protection = (given != SwarmProtection::default()).then(|| Box::new(given));
 }
 
-/// Adds the options to the labels while a manager runs the previous release. It may become the leader, and would end what the labels do
-/// not request. It would also refuse a job that has them.
+/// True while a manager runs the previous release. It may become the leader, and knows neither derived options nor manual standbys.
+pub(crate) fn has_previous_manager(store: &Store) -> bool {
+    store.managers().any(|node| node.description.form == PREVIOUS.objects)
+}
+
+/// Adds the options to the labels for a manager of the previous release, which would end what the labels do not request. It would also
+/// refuse a job that has them.
 pub(crate) fn mirror(store: &Store, spec: &mut ServiceSpec, given: &SwarmProtection) {
-    if !spec.mode.is_job() && store.managers().any(|node| node.description.form == PREVIOUS.objects) {
+    if !spec.mode.is_job() && has_previous_manager(store) {
         migrations::add(&mut spec.labels, &given.labels);
     }
 }

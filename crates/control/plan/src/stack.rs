@@ -129,7 +129,8 @@ fn plan_services(store: &Store, services: &[StackService], plan: &mut StackPlan)
         let given = protection::planned(store, &spec);
         protection::mirror(store, &mut spec, &given);
         let backups = given.no_backups.clone().map(PlacementCause::NoBackups);
-        let causes = backups.into_iter().chain(given.no_standby.clone().map(PlacementCause::NoStandby));
+        let standby = given.no_standby.clone().map(PlacementCause::NoStandby);
+        let causes = backups.into_iter().chain(standby).chain(given.tie.clone().map(PlacementCause::ManualStandby));
         plan.placements.extend(causes.map(|cause| (spec.name.clone(), cause)));
         let old = store.service_by_name(&spec.name).cloned();
         let mut action = ServiceAction::Create;

@@ -6,6 +6,7 @@
 mod directory;
 mod ends;
 mod late;
+mod manual;
 mod sharing;
 mod step;
 
@@ -13,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use skep_options::standby::{COPIES, MAX_AGE, is_wanted, span};
+use skep_options::standby::{COPIES, MAX_AGE, fails_over, is_wanted, span};
 use skep_state::{ObjectKey, Op, Store, Transaction, VolumeChanges};
 use skep_types::object::{Node, NodeState, Service, SlotKey, Task, TaskState, VolumeHome};
 use skep_types::spec::{Availability, ServiceSpec};
@@ -22,13 +23,13 @@ use skep_types::volume_record::VolumeRecord;
 use skep_types::{MoveId, NodeId, Time, backup};
 use skep_units::text::brief;
 
-use crate::constraint::admits;
 use crate::moving::{desired_task, image_order, in_progress, installed, name, slot_volumes};
 use crate::placement::{can_run, lack_of_room, lasting_refusal, unfit_user};
 use crate::volume::{self, Ties, User, is_returning};
 use crate::{needs_no_update, slot};
 pub use ends::add_ends;
-pub(crate) use sharing::other_users;
+pub use manual::{for_nodes, may_keep, set_manual};
+pub(crate) use sharing::{Fitness, fitness, other_users};
 use sharing::{passed_on, shared};
 pub use step::{PrimaryState, StandbyFacts, StandbyVerdict, judge_standby};
 
@@ -52,7 +53,7 @@ pub fn orders(store: &Store) -> BTreeMap<NodeId, StandbyOrders> {
             let addr = store.node(standby.node).and_then(|node| node.dial_addr());
             for (node, is_primary) in [(standby.primary, true), (standby.node, false)] {
                 let left_at = if is_primary { None } else { directory::left_at(store, standby) };
-                let (standby, service) = (standby.clone(), service.spec.name.clone());
+                let (standby, service) = (for_nodes(standby), service.spec.name.clone());
                 all.entry(node).or_default().duties.push(StandbyDuty {
                     standby,
                     service,
@@ -109,7 +110,7 @@ fn has_lost_files(store: &Store, standby: &Standby) -> bool {
 /// a drain must not take the files along for that one alone. After a loss, some running services are better than none.
 pub(crate) fn left_behind(store: &Store, standby: &Standby) -> Option<String> {
     let mut users = volume::tied(store, standby.volumes.iter().cloned()).users;
-    users.retain(|user| is_wanted(&user.service));
+    users.retain(|user| fails_over(&user.service));
     unfit_user(store, &users, store.node(standby.node)?)
 }
 
@@ -181,10 +182,10 @@ pub(crate) fn takes_over_from(store: &Store, standby: &Standby, primary: &Node) 
     can_run && is_working && is_leaving(store, standby, primary)
 }
 
-/// True if a node could run the next task of a service now.
+/// True if a node could run the next task of a service now. For a tied service, a user decides whether the node has what it needs.
 #[must_use]
 pub fn could_run(store: &Store, service: &Service, node: &Node) -> bool {
-    node.accepts_tasks() && can_run(store, service, node)
+    node.accepts_tasks() && if service.tie().is_some() { may_keep(service, node) } else { can_run(store, service, node) }
 }
 
 /// True for the slot that the next client of a sleeping service starts. Its files must be ready by then.
@@ -201,6 +202,9 @@ pub(crate) fn needs_node(store: &Store, service: &Service, slot: u64) -> bool {
 pub(crate) fn obstacle(store: &Store, service: &Service, standby: &Standby) -> Option<String> {
     if is_moving(store, standby) {
         return Some("the volumes are being moved".to_owned());
+    }
+    if let Some(cause) = manual::cause(store, service, standby.node) {
+        return Some(cause);
     }
     if !needs_node(store, service, standby.slot) {
         return Some(format!("{} has no task", service.spec.name));
@@ -294,6 +298,15 @@ fn is_moving(store: &Store, standby: &Standby) -> bool {
     standby.volumes.iter().any(|name| in_progress(store, name).is_some_and(|(_, state)| state.from == standby.primary))
 }
 
+/// Returns the slots of a service that get standbys. A stopped service keeps those that it had.
+pub(crate) fn slots(store: &Store, service: &Service) -> BTreeSet<u64> {
+    if manual::is_parked(store, service) {
+        service.standbys.iter().map(|standby| standby.slot).chain([1]).collect()
+    } else {
+        slot::numbers(store, service)
+    }
+}
+
 /// True if a standby is no longer needed, or should be on another node. `slots` are those of the service.
 fn is_obsolete(store: &Store, service: &Service, slots: &BTreeSet<u64>, standby: &Standby, now: Time) -> bool {
     let own = slot_volumes(service, standby.slot);
@@ -307,13 +320,22 @@ fn is_obsolete(store: &Store, service: &Service, slots: &BTreeSet<u64>, standby:
         return true;
     }
     let Some(node) = store.node(standby.node) else { return true };
-    let Some(task) = desired_task(store, service, standby.slot).filter(|_| !is_moving(store, standby)) else { return false };
-    if task.node.is_some_and(|node| node != standby.primary) {
-        // The task uses other files.
+    if is_moving(store, standby) {
+        return false;
+    }
+    let (task, is_parked) = (desired_task(store, service, standby.slot), manual::is_parked(store, service));
+    // The task uses other files, or a user has removed them.
+    if task.and_then(|task| task.node).is_some_and(|node| node != standby.primary)
+        || (is_parked && own.iter().any(|name| store.volume(name).is_none()))
+    {
         return true;
     }
     // The copy stays as long as no other one can be made.
-    if primary_state(store, standby, now) != PrimaryState::Ready || task.status.state != TaskState::Running {
+    let has_source = match task {
+        Some(task) => task.status.state == TaskState::Running,
+        None => is_parked && manual::holder(store, service, standby.slot).is_some(),
+    };
+    if primary_state(store, standby, now) != PrimaryState::Ready || !has_source {
         return false;
     }
     let (names, ties) = volumes(store, service, standby.slot, standby.primary);
@@ -322,7 +344,7 @@ fn is_obsolete(store: &Store, service: &Service, slots: &BTreeSet<u64>, standby:
     }
     let is_unsuitable = (node.state != NodeState::Ready && now.since(node.state_since) > REPLACE_AFTER)
         || (node.spec.availability == Availability::Drain && !is_returning(node))
-        || !admits(&service.spec.task, node)
+        || !may_keep(service, node)
         || !node.description.disk().is_writable()
         || !node.has_working_disks(&standby.volumes)
         || standby.volumes.iter().any(|name| volume::has_unrelated_files(store, node, name));
@@ -337,13 +359,17 @@ fn is_obsolete(store: &Store, service: &Service, slots: &BTreeSet<u64>, standby:
         || has_returned
 }
 
-/// Returns a new standby for a slot whose task runs.
+/// Returns a new standby for a slot whose task runs, or whose service is stopped.
 fn begin(store: &Store, service: &Service, slot: u64, now: Time, ids: &mut dyn FnMut() -> u128) -> Option<Standby> {
     let is_current = |task: &Task| task.revision == service.revision || needs_no_update(store, task);
     let runs =
         |task: &&Arc<Task>| task.status.state == TaskState::Running && is_current(task) && !volume::is_displaced(store, task);
-    let task = desired_task(store, service, slot).filter(runs)?;
-    let primary = store.node(task.node?).filter(|node| node.state == NodeState::Ready)?.id;
+    let primary = if manual::is_parked(store, service) {
+        manual::holder(store, service, slot)?
+    } else {
+        desired_task(store, service, slot).filter(runs)?.node?
+    };
+    let primary = store.node(primary).filter(|node| node.state == NodeState::Ready)?.id;
     if shared(store, service, slot).is_some() {
         return None;
     }
@@ -368,6 +394,7 @@ fn begin(store: &Store, service: &Service, slot: u64, now: Time, ids: &mut dyn F
         error: None,
         late: None,
         accepted_age: None,
+        is_manual: manual::cause(store, service, node).is_some(),
     })
 }
 
@@ -455,7 +482,7 @@ pub fn advance(
     now: Time,
     ids: &mut dyn FnMut() -> u128,
 ) -> Option<Transaction> {
-    let slots = slot::numbers(store, service);
+    let slots = slots(store, service);
     if let Some(transaction) = sharing::hand_on(store, service, &slots, now) {
         return Some(transaction);
     }
@@ -469,6 +496,8 @@ pub fn advance(
             let facts = StandbyFacts {
                 primary: reported_state(store, old, report(old.primary), now),
                 can_run: can_take_over(store, service, old),
+                is_manual: manual::cause(store, service, old.node).is_some(),
+                is_down: store.node(old.node).is_none_or(|node| node.state == NodeState::Down),
                 // A primary without its files has nothing to continue with, so it must not prevent the takeover.
                 of_primary: report(old.primary).filter(|_| !has_lost_files(store, old)),
                 of_standby: report(old.node),
@@ -504,6 +533,7 @@ pub fn advance(
                 }
                 StandbyVerdict::End => continue,
             }
+            set_manual(&mut standby, facts.is_manual);
             next.standbys.push(standby);
         }
         // A slot whose standby has just ended gets the next one with the next decision, which sees the new home of its task.
@@ -525,12 +555,12 @@ pub(crate) fn problem(store: &Store, service: &Service) -> Option<(Option<Time>,
     if !is_wanted(service) {
         return None;
     }
-    let text = slot::numbers(store, service).into_iter().find_map(|slot| {
+    let text = slots(store, service).into_iter().find_map(|slot| {
         let own = service.standbys.iter().find(|standby| standby.slot == slot);
         let Some(standby) = own.or_else(|| shared(store, service, slot)) else {
             let task = desired_task(store, service, slot).filter(|task| task.status.state == TaskState::Running)?;
             // The settings of the swarm also apply before it has a second node for the service.
-            let is_possible = || store.nodes().any(|node| Some(node.id) != task.node && admits(&service.spec.task, node));
+            let is_possible = || store.nodes().any(|node| Some(node.id) != task.node && may_keep(service, node));
             let is_expected = service.given(COPIES).is_none() || is_possible();
             return is_expected.then(|| format!("{} has no standby: no other node can run it and take its files", task.name()));
         };
@@ -541,7 +571,7 @@ pub(crate) fn problem(store: &Store, service: &Service) -> Option<(Option<Time>,
             None if standby.step == StandbyStep::Outdated && standby.version > 1 => {
                 Some(format!("the standby on {node} is not up to date"))
             }
-            None if standby.step == StandbyStep::Current && !is_moving(store, standby) => {
+            None if standby.step == StandbyStep::Current && !standby.is_manual && !is_moving(store, standby) => {
                 // A node that is down has its own alert, and one that a user has closed needs none.
                 let is_open =
                     |host: &&Arc<Node>| host.state != NodeState::Down && host.spec.availability == Availability::Active;

@@ -2,11 +2,11 @@
 //! models, and the managers are one record that can lose its quorum. This is fast enough for a thousand hours in a test.
 //!
 //! A volume is the time of its last write. Faults: broken links, lost and late messages, loss of power, daemons that crash or stall while
-//! their containers run, daemons that stop on purpose, and clocks that differ by up to 2 %.
+//! their containers run, daemons that stop on purpose, and clocks that differ by up to 2 %. At times, the standby is manual.
 
 use std::time::Duration;
 
-use skep_plan::standby::{PrimaryState, StandbyFacts, StandbyVerdict, enter, judge_standby};
+use skep_plan::standby::{PrimaryState, StandbyFacts, StandbyVerdict, enter, for_nodes, judge_standby, set_manual};
 use skep_task::lease::{HEARTBEAT, PrimaryLease, StandbyLease};
 use skep_types::standby::{CopyAge, LeaseAnswer, Standby, StandbyReport, StandbyStep, StepRequest};
 use skep_types::{MoveId, NodeId, Time};
@@ -21,6 +21,8 @@ const CALM: Duration = Duration::from_secs(120);
 const DOWN: Duration = Duration::from_secs(3);
 const COPY_INTERVAL: Duration = Duration::from_secs(10);
 const MAX_AGE: Duration = Duration::from_secs(300);
+/// The seconds of each period in which the standby should be manual.
+const MANUAL: std::ops::Range<u64> = 150..170;
 /// Index of the managers among the senders of messages.
 const MANAGERS: usize = 2;
 
@@ -191,6 +193,7 @@ fn record(number: u128, primary: usize) -> Standby {
         error: None,
         late: None,
         accepted_age: None,
+        is_manual: false,
     }
 }
 
@@ -277,7 +280,7 @@ impl Model {
         else {
             return;
         };
-        if let Some(version) = lease.next_promise(clock) {
+        if let Some(version) = lease.next_promise(record.is_manual, clock) {
             *promised = version;
             lease.promise(version);
         }
@@ -363,7 +366,10 @@ impl Model {
         let is_ready = |index: usize| self.now - self.heard[index] <= DOWN;
         let report =
             |index: usize| self.reports[index].as_ref().filter(|report| report.id == self.record.id && is_ready(index));
+        let is_manual = self.now < FAULTS && self.now.as_secs() % MANUAL.end >= MANUAL.start;
         let facts = StandbyFacts {
+            is_manual,
+            is_down: !is_ready(standby),
             primary: if is_ready(primary) { PrimaryState::Ready } else { PrimaryState::Lost },
             can_run: is_ready(standby),
             of_primary: report(primary),
@@ -388,7 +394,8 @@ impl Model {
                 self.record = record(self.record.id.0 + 1, standby);
             }
         }
-        (0..2).for_each(|index| self.send(MANAGERS, index, Message::Order(self.record.clone())));
+        set_manual(&mut self.record, is_manual);
+        (0..2).for_each(|index| self.send(MANAGERS, index, Message::Order(for_nodes(&self.record))));
         Ok(())
     }
 

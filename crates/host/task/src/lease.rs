@@ -168,11 +168,11 @@ impl PrimaryLease {
         self.limit().is_none() && !self.has_copied && self.is_answered(now)
     }
 
-    /// Returns the version for [`promise`](Self::promise) if the standby can become current.
+    /// Returns the version for [`promise`](Self::promise) if the standby can become current. A manual one needs no promise.
     #[must_use]
-    pub fn next_promise(&self, now: Duration) -> Option<u64> {
-        let is_stopping = self.is_released || self.has_given_up;
-        (self.limit().is_none() && self.has_copied && self.is_answered(now) && !is_stopping).then_some(self.version)
+    pub fn next_promise(&self, is_manual: bool, now: Duration) -> Option<u64> {
+        let stays_free = is_manual || self.is_released || self.has_given_up;
+        (self.limit().is_none() && self.has_copied && self.is_answered(now) && !stays_free).then_some(self.version)
     }
 
     /// Returns to the lease. The version must be on disk, because the managers may act on the request after this node has restarted.
@@ -325,9 +325,10 @@ mod tests {
     fn primary_returns_to_the_lease_before_its_standby_becomes_current() {
         let mut primary = PrimaryLease::new(StandbyStep::Outdated, 1, 0, at(0));
         primary.answer(LeaseAnswer::Granted, at(1), at(2));
-        assert_eq!((primary.limit(), primary.needs_copy(at(2)), primary.next_promise(at(2))), (None, true, None));
+        assert_eq!((primary.limit(), primary.needs_copy(at(2)), primary.next_promise(false, at(2))), (None, true, None));
         primary.copied();
-        assert_eq!((primary.next_promise(at(2)), primary.request(true, at(2))), (Some(1), None));
+        assert_eq!(primary.next_promise(true, at(2)), None);
+        assert_eq!((primary.next_promise(false, at(2)), primary.request(true, at(2))), (Some(1), None));
         primary.promise(1);
         assert_eq!(primary.limit(), Some(at(6)), "the lease counts from the heartbeat");
         assert_eq!((primary.request(false, at(2)), primary.request(true, at(2))), (None, Some(StepRequest::MarkCurrent)));
@@ -336,7 +337,7 @@ mod tests {
         primary.follow(StandbyStep::Outdated, 1);
         assert!(primary.limit().is_some());
         primary.follow(StandbyStep::Outdated, 2);
-        assert_eq!((primary.limit(), primary.next_promise(at(2))), (None, None));
+        assert_eq!((primary.limit(), primary.next_promise(false, at(2))), (None, None));
     }
 
     #[test]

@@ -81,7 +81,9 @@ pub enum PlacementCause {
     Bind(String, Unfit),
     /// It gets no standby from the settings of the swarm, for this reason.
     NoStandby(String),
-    /// It gets no backups from them, for this reason.
+    /// Its standby takes over only on request, for this reason.
+    ManualStandby(String),
+    /// It gets no backups from the settings of the swarm, for this reason.
     NoBackups(String),
 }
 

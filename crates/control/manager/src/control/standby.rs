@@ -16,7 +16,7 @@ use crate::error::rpc;
 use crate::shared::Shared;
 use crate::standby::TAKEOVER;
 
-/// Lets a standby take over although it is outdated, or its copy is older than the service permits.
+/// Lets a standby take over although it is manual or outdated, or its copy is older than the service permits.
 pub(super) async fn take_over(
     shared: &Shared,
     volume: &str,
@@ -39,7 +39,7 @@ pub(super) async fn take_over(
                 "the node with {volume} is ready: move it without loss with skep volume move {volume} {host}"
             ));
         }
-        if desired_task(store, old, standby.slot).is_none() || !could_run(store, old, &node) {
+        if (desired_task(store, old, standby.slot).is_none() && !standby.is_manual) || !could_run(store, old, &node) {
             return refuse(format!("{host} cannot run the task now: skep why {} names the reason", old.spec.name));
         }
         match shared.standbys.copy(standby) {

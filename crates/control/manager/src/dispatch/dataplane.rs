@@ -3,7 +3,7 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use skep_options::standby::is_wanted;
+use skep_options::standby::fails_over;
 use skep_state::{Change, Store};
 use skep_types::attach::HeldAddress;
 use skep_types::dataplane::{IngressBackend, IngressPort, IngressView, OverlayEndpoint, OverlayView, Peer, ServiceView};
@@ -28,7 +28,7 @@ fn is_replaced(t: &Task) -> bool {
 /// See [`skep_types::dataplane::DataPlane::lost`].
 pub(super) fn lost(store: &Store) -> Vec<IpAddr> {
     let is_down = |t: &Task| t.node.and_then(|id| store.node(id)).is_some_and(|n| n.state == NodeState::Down);
-    let tasks = store.with_standbys().filter(|s| is_wanted(s)).flat_map(|s| store.tasks_of_service(s.id));
+    let tasks = store.with_standbys().filter(|s| fails_over(s)).flat_map(|s| store.tasks_of_service(s.id));
     let mut all = Vec::new();
     for attachment in tasks.filter(|t| is_replaced(t) && is_down(t)).flat_map(|t| &t.networks) {
         all.push(attachment.addr.addr.into());
@@ -87,7 +87,7 @@ pub(crate) fn affected(c: &Change) -> bool {
                     || a.spec.name != b.spec.name
                     || skep_options::main_service(&a.spec) != skep_options::main_service(&b.spec)
                     || skep_options::prefers_local(&a.spec.labels) != skep_options::prefers_local(&b.spec.labels)
-                    || is_wanted(a) != is_wanted(b)
+                    || fails_over(a) != fails_over(b)
                     || counts_connections(a) != counts_connections(b)
                     || a.spec.task.networks != b.spec.task.networks
                     || entry::differs(a, b)

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use skep_options::standby::is_wanted;
+use skep_options::standby::fails_over;
 use skep_state::Store;
 use skep_types::forecast::{ForecastOutcome, TaskForecast};
 use skep_types::object::{Node, NodeState, Service};
@@ -31,7 +31,7 @@ pub fn standbys_of(store: &Store, drained: &Node) -> Vec<TaskForecast> {
     let mut rows = Vec::new();
     let mut copied = BTreeSet::new();
     for service in store.with_standbys() {
-        for standby in service.standbys.iter().filter(|standby| standby.primary == drained.id) {
+        for standby in service.standbys.iter().filter(|standby| standby.primary == drained.id && !standby.is_manual) {
             let obstacle = obstacle(store, service, standby, drained);
             let outcome = ForecastOutcome::Standby { node: Some(standby.node), volumes: standby.volumes.clone(), obstacle };
             rows.push(TaskForecast {
@@ -42,7 +42,7 @@ pub fn standbys_of(store: &Store, drained: &Node) -> Vec<TaskForecast> {
         }
     }
     for name in drained.volumes.keys().filter(|name| !copied.contains(name)) {
-        let Some(user) = volume::users(store, name).into_iter().find(|user| is_wanted(&user.service)) else {
+        let Some(user) = volume::users(store, name).into_iter().find(|user| fails_over(&user.service)) else {
             continue;
         };
         let service = &user.service.spec.name;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use skep_state::Store;
 use skep_types::NodeId;
-use skep_types::object::{Node, NodeState, Task};
+use skep_types::object::{Node, NodeState, Service, Task};
 use skep_types::spec::Availability;
 use skep_types::standby::{Standby, StandbyStep};
 use skep_types::volume_record::Remedy;
@@ -185,15 +185,21 @@ impl Waiting<'_> {
     fn without_holder(&self, holder: NodeId) -> Vec<Remedy> {
         let (volume, nodes) = (&self.volume, self.nodes());
         let mut found = Vec::new();
-        if let Some(standby) = self.standby().filter(|standby| nodes.iter().any(|node| node.id == standby.node)) {
+        let can_continue = |(service, standby): &(&Arc<Service>, &Standby)| match service.tie() {
+            Some(_) => self.store.node(standby.node).is_some_and(|node| standby::could_run(self.store, service, node)),
+            None => nodes.iter().any(|node| node.id == standby.node),
+        };
+        if let Some((_, standby)) = standby::of_volume(self.store, volume).filter(can_continue) {
             match standby.step {
-                StandbyStep::Current | StandbyStep::Installing => return found,
+                StandbyStep::Current if !standby.is_manual => return found,
+                StandbyStep::Installing => return found,
                 StandbyStep::TakingOver if standby.error.is_none() => return found,
                 // Its first copy is not complete.
                 StandbyStep::Outdated if standby.version == 1 => {}
                 _ => found.push(Remedy::UseStandby { volume: volume.clone(), node: standby.node }),
             }
         }
+        let has_no_node = nodes.is_empty();
         let last_backup = |user: &User| user.service.backup.as_ref()?.items.get(volume)?.last;
         if self.ties.users.iter().any(|user| last_backup(user).is_some()) {
             found.extend(nodes.first().map(|node| Remedy::Restore { volume: volume.clone(), node: node.id }));
@@ -203,7 +209,10 @@ impl Waiting<'_> {
         older.sort_by_key(|node| Reverse(files(node).map(|files| files.stamp.generation)));
         found.extend(older.into_iter().take(MAX_CHOICES).map(|node| self.use_files(node)));
         found.extend(empty.first().map(|node| self.start_empty(node)));
-        if found.is_empty() { self.make_room(holder) } else { found }
+        if has_no_node {
+            found.extend(self.make_room(holder));
+        }
+        found
     }
 
     /// Returns what lets another node run the task at all.

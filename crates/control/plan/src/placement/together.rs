@@ -99,7 +99,7 @@ impl<'a> FinalTies<'a> {
 fn needs_its_node(store: &Store, service: &Service, task: &Task) -> bool {
     service.spec.task.container.labels.contains_key(COMPOSE_LABEL)
         && service.spec.mode == ServiceMode::Replicated { replicas: 1 }
-        && !skep_options::standby::is_wanted(service)
+        && !skep_options::standby::fails_over(service)
         && !volume::names_of(store, task).is_empty()
 }
 

@@ -230,7 +230,9 @@ fn each_lack_names_its_cause() {
     for (spec, cause) in specs.into_iter().zip(causes) {
         let has_many = spec.mode.replicas() > 1;
         let given = Swarm::new(Some("/nas")).put(1, spec).protection.unwrap();
-        assert!(given.no_standby.as_ref().is_some_and(|text| text.contains(cause)), "{given:?}");
+        let text = if has_many { &given.no_standby } else { &given.tie };
+        assert!(text.as_ref().is_some_and(|text| text.contains(cause)), "{given:?}");
+        assert_eq!(given.labels.contains_key(COPIES), !has_many);
         assert_eq!((given.no_backups.is_some(), given.labels.contains_key(BACKUP)), (has_many, !has_many));
     }
 }

@@ -38,6 +38,9 @@ pub(super) fn of_service(service: &Service, new: &ServiceSpec, given: &SwarmProt
         let lost = cause.clone().filter(|_| service.given(label_of(protection)).is_some());
         all.extend(lost.map(|cause| Question::LeftOut(protection, cause)));
     }
+    if service.given(standby::COPIES).is_some() && service.tie().is_none() {
+        all.extend(given.tie.clone().map(Question::Tied));
+    }
     all
 }
 

@@ -39,7 +39,7 @@ pub(super) fn plan(store: &Store, facts: &FileFacts, services: &mut [StackServic
 }
 
 pub(super) fn names_node(spec: &ServiceSpec) -> bool {
-    spec.task.placement.constraints.iter().any(|constraint| Placement::names_node(constraint))
+    crate::protection::pin(spec).is_some()
 }
 
 /// Ties a service to a node, unless the files or its group choose one. Returns whether it did.

@@ -9,7 +9,7 @@ use skep_types::Time;
 use skep_types::object::Service;
 use skep_types::standby::{CopyTimes, Failover, Standby};
 
-use super::needs_node;
+use super::{manual, needs_node};
 use crate::heirs::{Heirs, add_change};
 use crate::moving::slot_volumes;
 use crate::volume::{self, User};
@@ -63,13 +63,35 @@ pub(crate) fn other_users(store: &Store, service: &Service, standby: &Standby) -
     users
 }
 
-/// Returns the transaction that gives the standbys which a service no longer needs to others that do. `None` if there are none.
+/// Ranks the users that could store a standby. Those that can fail over come first, because the standby follows its service.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Fitness {
+    /// The service requests no standby.
+    None,
+    /// The slot has no task.
+    Idle,
+    /// The service needs its node.
+    Tied,
+    /// The slot can fail over.
+    Free,
+}
+
+pub(crate) fn fitness(store: &Store, service: &Service, slot: u64) -> Fitness {
+    match store.options(service.id).standby() {
+        None => Fitness::None,
+        Some(_) if !needs_node(store, service, slot) => Fitness::Idle,
+        Some(_) if service.tie().is_some() => Fitness::Tied,
+        Some(_) => Fitness::Free,
+    }
+}
+
+/// Returns the transaction that gives the standbys of a service to users that are more fit. `None` if there are none.
 pub(super) fn hand_on(store: &Store, service: &Service, slots: &BTreeSet<u64>, now: Time) -> Option<Transaction> {
     let mut heirs = Heirs::default();
-    let is_needed = |standby: &Standby| {
-        store.options(service.id).standby().is_some() && needs_node(store, service, passed_on(service, standby, slots).slot)
+    let stays = |standby: &&Standby| {
+        let own = fitness(store, service, passed_on(service, standby, slots).slot);
+        own == Fitness::Free || !heirs.take_standby(store, service, standby, own)
     };
-    let stays = |standby: &&Standby| is_needed(standby) || !heirs.take_standby(store, service, standby);
     let standbys: Vec<Standby> = service.standbys.iter().filter(stays).cloned().collect();
     if standbys.len() == service.standbys.len() {
         return None;
@@ -95,7 +117,8 @@ pub(super) fn settings(store: &Store, service: &Service, standby: &Standby) -> O
     Some(StandbySettings { times: CopyTimes { interval, ..frozen.times }, max_age: aged.max_age })
 }
 
-/// Records a failover with each user of its standby, because all of them have lost the same changes. The caller stores `service`.
+/// Records a failover with each user of its standby, because all of them have lost the same changes. After that of a manual standby, their
+/// ties follow the files. The caller stores `service`.
 pub(super) fn note_failover(
     store: &Store,
     service: &mut Service,
@@ -103,17 +126,20 @@ pub(super) fn note_failover(
     failover: &Failover,
     transaction: &mut Transaction,
 ) {
-    let note = |service: &mut Service, slot: u64| {
+    let note = |service: &mut Service, slot: u64, transaction: &mut Transaction| {
+        if standby.is_manual {
+            transaction.ops.extend(store.node(standby.node).and_then(|node| manual::tie_to(service, node)));
+        }
         // A planned failover must not hide an earlier loss.
         let has_only_loss = |old: &Failover| failover.copy.missing.is_zero() && !old.copy.missing.is_zero();
         service.failovers.retain(|old| (old.slot, old.from) != (slot, failover.from) || has_only_loss(old));
         service.failovers.push(Failover { slot, ..failover.clone() });
         service.failovers.drain(..service.failovers.len().saturating_sub(MAX_FAILOVERS));
     };
-    note(service, standby.slot);
+    note(service, standby.slot, transaction);
     for user in other_users(store, service, standby) {
         let mut other = Service::clone(&user.service);
-        note(&mut other, user.slot);
+        note(&mut other, user.slot, transaction);
         add_change(transaction, other);
     }
 }

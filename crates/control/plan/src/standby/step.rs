@@ -7,6 +7,9 @@
 //!    ▲                           │  ▲                  │
 //!    └─ the primary gets no lease┘  └─ it has returned ┘
 //! ```
+//!
+//! A [manual](super::manual) standby is current while it has a copy. It enters or leaves that mode only while it is outdated, so no
+//! takeover relies on a lease that the primary did not need.
 
 use std::time::Duration;
 
@@ -36,6 +39,10 @@ pub struct StandbyFacts<'a> {
     pub primary: PrimaryState,
     /// True if the node with the copy can run the task now.
     pub can_run: bool,
+    /// True if the standby should take over only on request.
+    pub is_manual: bool,
+    /// True if the node with the copy is down.
+    pub is_down: bool,
     /// The latest report of the primary.
     pub of_primary: Option<&'a StandbyReport>,
     /// The latest report of the node with the copy.
@@ -84,6 +91,14 @@ pub fn judge_standby(standby: &Standby, facts: &StandbyFacts<'_>) -> StandbyVerd
             StandbyVerdict::Enter(StandbyStep::Outdated)
         }
         StandbyStep::Outdated if of_primary == Some(StepRequest::MarkCurrent) => StandbyVerdict::Enter(StandbyStep::Current),
+        StandbyStep::Outdated if standby.is_manual && facts.is_manual && copy.is_some() && !facts.is_down => {
+            StandbyVerdict::Enter(StandbyStep::Current)
+        }
+        StandbyStep::Current if standby.is_manual != facts.is_manual => StandbyVerdict::Enter(StandbyStep::Outdated),
+        StandbyStep::Current if standby.is_manual => {
+            let has_lost_copy = facts.is_down || (facts.of_standby.is_some() && copy.is_none());
+            if has_lost_copy { StandbyVerdict::Enter(StandbyStep::Outdated) } else { StandbyVerdict::Stay }
+        }
         StandbyStep::Current if matches!(facts.primary, PrimaryState::Lost | PrimaryState::Leaving) && facts.can_run => {
             StandbyVerdict::Enter(StandbyStep::TakingOver)
         }

@@ -1,5 +1,6 @@
 //! Tests that tasks get standbys, and continue there when their node fails.
 
+mod manual;
 mod sharing;
 
 use std::time::Duration;

@@ -214,7 +214,11 @@ impl Primary {
 
     /// Returns to the lease if the standby can become current.
     fn promise(&self) -> Result<()> {
-        let Some(version) = lock(&self.state).lease.next_promise(self.now()) else { return Ok(()) };
+        let version = {
+            let state = lock(&self.state);
+            state.lease.next_promise(state.stored.duty.standby.is_manual, self.now())
+        };
+        let Some(version) = version else { return Ok(()) };
         self.store(|stored| stored.promised = version)?;
         self.change(|state| state.lease.promise(version));
         Ok(())

@@ -9,7 +9,7 @@ use skep_state::Store;
 use skep_types::control::{Code, ControlError, ControlRequest};
 use skep_types::moving::MoveRequest;
 use skep_types::object::{Node, NodeState, Service, Task, TaskState};
-use skep_types::spec::{Availability, Placement};
+use skep_types::spec::Availability;
 use skep_types::volume::on_node;
 use skep_types::volume_record::Remedy;
 use skep_types::{NodeId, Time};
@@ -85,7 +85,7 @@ impl User {
             .unwrap_or(State::Well)
     }
 
-    /// Names a service that runs without the protection of the swarm. Only a constraint that names a node costs a standby.
+    /// Names a service that runs without the protection of the swarm.
     fn lost_protection(&self, store: &Store) -> Option<String> {
         let scheduled = store.services().filter(|service| service.backup.is_some());
         let all = scheduled.filter_map(|service| Some(sources(store, service, store.options(service.id).backup()?)));
@@ -97,10 +97,9 @@ impl User {
             if names().any(has_own_files) {
                 return None;
             }
-            let is_pinned = service.spec.task.placement.constraints.iter().any(|one| Placement::names_node(one));
             let lack = match names().find(|name| saved.iter().all(|other| other != name)) {
                 Some(name) => format!("backups of {name}"),
-                None if !is_pinned && store.options(service.id).standby().is_none() => "standby".to_owned(),
+                None if store.options(service.id).standby().is_none() => "standby".to_owned(),
                 None => return None,
             };
             Some(format!("{} has no {lack}", service.spec.name))

@@ -197,7 +197,7 @@ pub(super) fn follow(world: &World, host: usize, orders: StandbyOrders) -> Vec<S
 fn contact(world: &World, all: &mut AllDisks, host: usize, id: MoveId) -> Option<()> {
     let (now, duty) = (world.now(), &all.hosts[host].duties.get(&id)?.duty);
     let clock = uptime(now);
-    let interval = duty.times.interval;
+    let (interval, is_manual) = (duty.times.interval, duty.standby.is_manual);
     let files = all.hosts[host].read(&duty.standby.volumes);
     let other = world.host_of(duty.standby.node).filter(|other| world.can_talk(host, *other))?;
     let [own, other] = all.hosts.get_disjoint_mut([host, other]).ok()?;
@@ -220,7 +220,7 @@ fn contact(world: &World, all: &mut AllDisks, host: usize, id: MoveId) -> Option
         primary.lease.copied();
         primary.next_copy = now.after(interval);
     }
-    if let Some(version) = primary.lease.next_promise(clock) {
+    if let Some(version) = primary.lease.next_promise(is_manual, clock) {
         own.duties.get_mut(&id)?.promised = version;
         primary.lease.promise(version);
     }

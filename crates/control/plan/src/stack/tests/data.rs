@@ -167,7 +167,7 @@ fn label_of_one_service_takes_nothing_from_the_others() {
 }
 
 #[test]
-fn loss_of_a_standby_is_a_question_and_settings_change_no_spec() {
+fn loss_of_a_failover_is_a_question_and_settings_change_no_spec() {
     let mut services = ["db", "plain"].map(|name| service(name, &[name]));
     services[1].spec.task.container.mounts.clear();
     let mut store = swarm();
@@ -178,8 +178,8 @@ fn loss_of_a_standby_is_a_question_and_settings_change_no_spec() {
     bound[0].spec.task.placement.constraints.push("node.hostname==node2".to_owned());
     let plan = deploy(&store, goal(bound.to_vec(), &[]));
     let cause = "the constraint node.hostname==node2 keeps it on its node".to_owned();
-    assert_eq!(plan.placements, [("db".to_owned(), PlacementCause::NoStandby(cause.clone()))]);
-    assert_eq!(plan.questions, [("db".to_owned(), Question::LeftOut(Protection::Standby, cause))]);
+    assert_eq!(plan.placements, [("db".to_owned(), PlacementCause::ManualStandby(cause.clone()))]);
+    assert_eq!(plan.questions, [("db".to_owned(), Question::Tied(cause))]);
     for to in [Some("/nas"), None] {
         set_target(&mut store, to);
         let plan = deploy(&store, goal(services.to_vec(), &[]));

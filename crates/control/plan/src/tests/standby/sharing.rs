@@ -25,11 +25,11 @@ fn shared_standby_has_the_settings_of_all_users_and_each_learns_of_its_failover(
     assert_eq!(w.store.services().map(|service| service.failovers.len()).collect::<Vec<_>>(), [1, 1]);
 }
 
-const OTHER: ServiceId = ServiceId(S.0 + 1);
+pub(super) const OTHER: ServiceId = ServiceId(S.0 + 1);
 
 impl Testbed {
     /// Adds a second service with the volume. It has no labels for backups.
-    fn add_other(&mut self) {
+    pub(super) fn add_other(&mut self) {
         let mut other = ServiceSpec { name: "other".into(), mode: ServiceMode::Replicated { replicas: 1 }, ..empty_spec() };
         with_standby(&mut other, "pg");
         self.service_of(OTHER, other);

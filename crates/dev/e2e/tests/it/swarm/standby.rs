@@ -421,3 +421,44 @@ fn host_shows_a_container_that_is_frozen_without_its_lease() {
     db.await_text(primary, "docker info", reason);
     wait("the warning in the log", || that(db.log(primary).contains(reason), "missing"));
 }
+
+#[test]
+fn tied_service_is_never_frozen_and_continues_with_its_copy_on_request() {
+    needs!();
+    let Some(db) = Database::start("2s") else { return skip("needs the static busybox") };
+    let [first, second] = db.await_standby("current");
+    let _ = db.run(&format!("service update -d --constraint-add node.hostname=={first} db")).ok();
+    wait("a manual standby", || that(db.service()["Standbys"][0]["Manual"] == true, db.service()));
+    let _ = db.await_standby("current");
+    let _ = db.await_task(first);
+    let copied = db.lines(first) + 1;
+    db.await_copy(second, copied);
+    // A lease would end after 100 lines.
+    db.cut(first);
+    db.await_lines(first, 200);
+    db.power_off(first);
+    db.await_why(&format!("skep volume use a {second} --accept-age"));
+    let _ = db.run(&format!("volume use a {second} --accept-age any")).ok();
+    assert!(db.await_task(second) >= copied);
+    let constraints = db.service()["Spec"]["TaskTemplate"]["Placement"]["Constraints"].take();
+    assert!(
+        constraints.as_array().is_some_and(|all| all.contains(&json!(format!("node.hostname=={second}")))),
+        "{constraints}"
+    );
+}
+
+#[test]
+fn stopped_service_keeps_a_copy_with_its_last_changes() {
+    needs!();
+    let Some(db) = Database::start("2s") else { return skip("needs the static busybox") };
+    let [first, second] = db.await_standby("current");
+    let _ = db.run("service scale db=0").ok();
+    wait("the end of the container", || that(db.d(first, "ps -q").ok().is_empty(), "it runs"));
+    let written = db.lines(first);
+    db.await_copy(second, written);
+    db.power_off(first);
+    let _ = db.run("service scale -d db=1").ok();
+    db.await_why(&format!("skep volume use a {second} --accept-age"));
+    let _ = db.run(&format!("volume use a {second} --accept-age any")).ok();
+    assert_eq!(db.await_task(second), written);
+}

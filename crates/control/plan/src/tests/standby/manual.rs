@@ -1,0 +1,163 @@
+//! Standbys of services that are tied to their node, or stopped.
+
+use skep_options::protect;
+use skep_types::object::Cluster;
+use skep_types::volume_record::Remedy;
+
+use super::sharing::OTHER;
+use super::*;
+use crate::standby::enter;
+
+impl Testbed {
+    /// Lets the leader derive the protection of all services, in a swarm that gives standbys.
+    fn protect(&mut self) {
+        let mut cluster = Cluster::clone(self.store.cluster().unwrap());
+        cluster.spec.labels = [(protect::TO.into(), protect::NO_TARGET.into())].into();
+        self.write(vec![Op::PutCluster(Box::new(cluster))]);
+        let all = self.store.services().filter_map(|service| crate::protection::reconcile(&self.store, service, self.now));
+        self.write(all.map(|service| Op::PutService(Box::new(service))).collect());
+    }
+
+    /// Lets the node of the standby report a complete copy, until nothing changes.
+    fn report_copy(&mut self) {
+        for _ in 0..3 {
+            let Standby { id, version, node, .. } = self.standby();
+            let report = StandbyReport { id, version, copy: Some(CopyAge::default()), ..StandbyReport::default() };
+            self.follow(&[(node, vec![report])].into());
+        }
+    }
+
+    /// A database without labels that is tied to node 1, where it also mounts a directory.
+    fn tied() -> Self {
+        let mut w = Self::new(3);
+        (1..=3).for_each(|id| w.node(id, |n| n.addr = Some([10, 9, 0, id as u8].into())));
+        w.service(1, |spec| {
+            with_standby(spec, "pg");
+            spec.labels.remove(COPIES);
+            spec.task.placement.constraints = vec![Placement::tie_to(NodeId(1))];
+            let mut bind =
+                Mount { kind: MountKind::Bind, source: "/srv/media".into(), target: "/m".into(), ..Mount::default() };
+            bind.bind.create_source = true;
+            spec.task.container.mounts.push(bind);
+        });
+        w.protect();
+        w.follow(&StandbyReports::new());
+        w.report_copy();
+        w
+    }
+
+    /// Lets the primary report the files of the volume, and stops the service.
+    fn stop_with_files(&mut self) {
+        let holder = self.store.volume("pg").unwrap().holder;
+        self.node(holder.0, |node| {
+            let files = Some(VolumeFiles { stamp: Stamp { origin: skep_types::OriginId(7), generation: 1 }, installed: None });
+            let volume = NodeVolume { files, ..NodeVolume::default() };
+            node.description.volumes.get_or_insert_default().by_name.insert("pg".into(), volume);
+        });
+        self.settle();
+        self.scale_protected(0);
+    }
+
+    fn steps_of_nodes(&self) -> Vec<StandbyStep> {
+        orders(&self.store).into_values().flat_map(|orders| orders.duties).map(|duty| duty.standby.step).collect()
+    }
+}
+
+#[test]
+fn tied_service_gets_a_copy_and_needs_no_lease() {
+    let w = Testbed::tied();
+    assert_eq!((w.standby().step, w.standby().is_manual), (StandbyStep::Current, true));
+    assert_eq!(w.steps_of_nodes(), [StandbyStep::Outdated; 2]);
+}
+
+#[test]
+fn tied_service_continues_on_its_standby_only_on_request() {
+    for is_removed in [false, true] {
+        let mut w = Testbed::tied();
+        let old = w.standby();
+        w.mark(old.primary, NodeState::Down);
+        if is_removed {
+            let mut cluster = Cluster::clone(w.store.cluster().unwrap());
+            skep_state::keep_lost_volumes(&mut cluster, w.store.node(old.primary).unwrap(), w.now);
+            w.write(vec![Op::PutCluster(Box::new(cluster)), Op::DeleteNode(old.primary)]);
+        }
+        w.pass(600);
+        w.report_copy();
+        assert_eq!((w.standby().step, w.running().len()), (StandbyStep::Current, 0));
+        let waiting = crate::moving::desired_task(&w.store, w.store.service(S).unwrap(), 1).unwrap();
+        assert_eq!(waiting.remedies()[0], Remedy::UseStandby { volume: "pg".into(), node: old.node });
+
+        let mut service = Service::clone(w.store.service(S).unwrap());
+        enter(&mut service.standbys[0], StandbyStep::TakingOver, w.now);
+        service.standbys[0].accepted_age = Some(Duration::from_secs(3600));
+        w.write(vec![Op::PutService(Box::new(service))]);
+        w.request(old.node, StepRequest::TakeOver, 600);
+        w.request(old.node, StepRequest::Switch, 600);
+        w.pass(10);
+        assert_eq!(w.running()[0].node, Some(old.node));
+        let task = &w.store.service(S).unwrap().spec.task;
+        assert_eq!((task.placement.tie(), task.container.mounts[1].bind.create_source), (Some(old.node), false));
+    }
+}
+
+#[test]
+fn standby_of_a_tied_service_is_outdated_while_its_node_is_down() {
+    let mut w = Testbed::tied();
+    w.mark(w.standby().node, NodeState::Down);
+    assert_eq!(w.standby().step, StandbyStep::Outdated);
+}
+
+#[test]
+fn tied_service_does_not_cost_another_one_its_failover() {
+    let mut w = Testbed::tied();
+    let old = w.standby();
+    w.add_other();
+    let other = w.store.service(OTHER).unwrap();
+    assert_eq!((w.standbys(), other.standbys[0].id), (vec![], old.id));
+    let next = advance(&w.store, other, &StandbyReports::new(), w.now, &mut || 0).unwrap();
+    w.write(next.ops);
+    let standby = &w.store.service(OTHER).unwrap().standbys[0];
+    assert_eq!((standby.id, standby.step, standby.is_manual), (old.id, StandbyStep::Outdated, false));
+}
+
+#[test]
+fn stopped_service_keeps_its_standby_and_needs_a_promise_before_its_next_failover() {
+    let mut w = Testbed::protected(3);
+    let old = w.standby();
+    w.stop_with_files();
+    w.report_copy();
+    assert_eq!((w.standby().id, w.standby().step, w.standby().is_manual), (old.id, StandbyStep::Current, true));
+    w.mark(old.primary, NodeState::Down);
+    w.scale_protected(1);
+    w.report_copy();
+    assert_eq!((w.standby().id, w.standby().step, w.standby().is_manual), (old.id, StandbyStep::Outdated, false));
+    w.mark(old.primary, NodeState::Ready);
+    w.request(old.primary, StepRequest::MarkCurrent, 0);
+    assert_eq!(w.steps_of_nodes(), [StandbyStep::Current; 2]);
+}
+
+#[test]
+fn stopped_service_gets_a_new_standby_until_its_volume_is_removed() {
+    let mut w = Testbed::protected(3);
+    let old = w.standby();
+    w.stop_with_files();
+    w.mark(old.node, NodeState::Down);
+    w.pass(601);
+    (0..2).for_each(|_| w.follow(&StandbyReports::new()));
+    assert!(w.standby().node != old.node && w.standby().is_manual);
+    w.node(old.primary.0, |node| {
+        let volume = node.description.volumes.as_mut().unwrap().by_name.get_mut("pg").unwrap();
+        volume.discarded = volume.files.take();
+    });
+    (0..2).for_each(|_| w.follow(&StandbyReports::new()));
+    assert_eq!(w.standbys(), []);
+}
+
+#[test]
+fn manager_of_the_previous_release_gets_no_manual_standby() {
+    let mut w = Testbed::tied();
+    w.node(3, |node| (node.role, node.description.form) = (Role::Manager, skep_types::migrations::PREVIOUS.objects));
+    w.protect();
+    w.follow(&StandbyReports::new());
+    assert_eq!(w.standbys(), []);
+}
