@@ -87,8 +87,10 @@ pub enum Unfit {
     HasVolume,
     /// Other volumes of its services are on another node.
     Separated,
-    /// Its node does not answer, or has [`MAX_DIRECTORIES`] others.
+    /// Its node does not answer.
     Node,
+    /// Its node has [`MAX_DIRECTORIES`] others.
+    TooMany,
 }
 
 #[cfg(test)]

@@ -167,7 +167,10 @@ fn unfit(cause: Unfit) -> &'static str {
         Unfit::OtherUser => "a global service, or one outside of this deploy, has a bind mount of it",
         Unfit::HasVolume => "it contains the directory of another volume",
         Unfit::Separated => "the volumes of its services are on another node. Deploy again when they have moved",
-        Unfit::Node => "its node does not answer, or has too many such directories",
+        Unfit::Node => "its node does not answer",
+        Unfit::TooMany => {
+            "its node has too many such directories. Remove the volumes of unused ones with skep volume rm, which keeps their files"
+        }
     }
 }
 

@@ -173,6 +173,13 @@ pub fn in_progress<'a>(store: &'a Store, volume: &str) -> Option<(&'a Service, &
     moves(store, |step| step < MoveStep::Switched).find(|(_, state)| is_it(state) && is_from_holder(state))
 }
 
+/// Returns the source of a move that has brought a volume to this node, where no task has been seen running yet.
+pub(crate) fn just_left(store: &Store, volume: &str, holder: NodeId) -> Option<NodeId> {
+    let is_it =
+        |state: &VolumeMove| state.restore.is_none() && state.to == holder && state.volumes.iter().any(|name| name == volume);
+    moves(store, |step| step == MoveStep::Switched).find(|(_, state)| is_it(state)).map(|(_, state)| state.from)
+}
+
 /// True if the managers have tried to move these volumes from their holder, and a user has not changed their service since. They try
 /// only once, because each attempt copies all files.
 pub(crate) fn has_failed(store: &Store, volumes: &BTreeSet<String>) -> bool {

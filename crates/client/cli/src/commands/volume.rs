@@ -3,6 +3,7 @@
 pub(in crate::commands) mod backup;
 mod copies;
 mod copy;
+mod directories;
 mod list;
 pub(in crate::commands) mod moving;
 mod old_copies;
@@ -12,6 +13,7 @@ mod swarm;
 
 use serde_json::{Value, json};
 
+use self::directories::suggesting;
 use super::container::FILTER_LONG;
 use super::each::each;
 use super::prune::PruneKind;
@@ -127,7 +129,7 @@ pub const GROUP: Command = Command::group(
             "Move a volume to another node, together with the task that uses it",
             Arity::Between(1, 2),
             &[MOVE],
-            |a, m| Box::pin(moving::run(a, m)),
+            |a, m| Box::pin(suggesting(a, m, moving::run(a, m))),
         )
         .with_examples(&["volume move shop_pgdata node3", "volume move --cancel shop_pgdata"]),
         Command::new(
@@ -140,7 +142,7 @@ pub const GROUP: Command = Command::group(
         )
         .with_examples(&["volume copy ./data shop_data", "volume copy shop_data shop_pgdata"]),
         Command::new("backup", "[OPTIONS] VOLUME", "Back up a volume", Arity::Exactly(1), &[BACKUP, NODE, TARGET], |a, m| {
-            Box::pin(backup::back_up(a, m))
+            Box::pin(suggesting(a, m, backup::back_up(a, m)))
         })
         .with_examples(&[
             "volume backup shop_pgdata",
@@ -152,7 +154,7 @@ pub const GROUP: Command = Command::group(
             "List the backups of volumes",
             Arity::AtMost(1),
             &[BACKUPS, FORMAT, FROM, NODE, TARGET],
-            |a, m| Box::pin(backup::ls(a, m)),
+            |a, m| Box::pin(suggesting(a, m, backup::ls(a, m))),
         )
         .with_examples(&[
             "volume backups shop_pgdata",
@@ -165,7 +167,7 @@ pub const GROUP: Command = Command::group(
             "Restore a volume, or a directory, from a backup",
             Arity::AtMost(1),
             &[FROM, NODE, RESTORE, TARGET],
-            |a, m| Box::pin(restore::run(a, m)),
+            |a, m| Box::pin(suggesting(a, m, restore::run(a, m))),
         )
         .with_examples(&[
             "volume restore shop_pgdata",

@@ -280,7 +280,9 @@ fn find(store: &Store, volume: &str, from: Option<NodeId>, target: &Node, repin:
         check_constraints(store, &user.service, from, target, repin)?;
     }
     let tasks = users.iter().flat_map(|user| store.tasks_of_slot(user.service.id, SlotKey::number(user.slot)));
-    let containers = tasks.map(|task| task.container_name()).collect();
+    // The service of these may have been removed a moment ago.
+    let is_ending = |task: &&Arc<Task>| !task.is_desired() && task.claims().iter().any(|claim| volumes.contains(&claim.name));
+    let containers = tasks.chain(store.tasks_of_node(from).filter(is_ending)).map(|task| task.container_name()).collect();
     Ok(Found { service: first.service, slot: first.slot, from, volumes: volumes.into_iter().collect(), users, containers })
 }
 

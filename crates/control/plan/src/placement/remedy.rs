@@ -209,6 +209,9 @@ impl Waiting<'_> {
         older.sort_by_key(|node| Reverse(files(node).map(|files| files.stamp.generation)));
         found.extend(older.into_iter().take(MAX_CHOICES).map(|node| self.use_files(node)));
         found.extend(empty.first().map(|node| self.start_empty(node)));
+        // The source of a move has every change up to the switch, which no backup has.
+        let source = moving::just_left(self.store, volume, holder);
+        found.sort_by_key(|remedy| !matches!(remedy, Remedy::Use { node, empty: false, .. } if Some(*node) == source));
         if has_no_node {
             found.extend(self.make_room(holder));
         }

@@ -7,7 +7,8 @@ use skep_types::host::MIN_FREE_SPACE;
 
 /// Returns the warning for a directory with `free` bytes of free space.
 fn text(root: &str, free: u64) -> Option<String> {
-    let advice = "`skep system df` shows what takes the space, and `skep system prune` removes unused data";
+    let advice = "`skep system df` shows what takes the space, `skep volume prune --copies` removes old copies of volumes, and \
+                  `skep system prune` removes unused data";
     (free < MIN_FREE_SPACE).then(|| format!("{FULL_DISK}{root} is full ({} KiB free): {advice}", free >> 10))
 }
 

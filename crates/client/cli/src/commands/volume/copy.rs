@@ -1,28 +1,14 @@
 //! `volume copy`: gives the files of a volume, or of a directory that is one, another name.
 
 use skep_own_api::backups::BackupBody;
-use skep_own_api::volumes::SwarmVolume;
 
-use super::backup::{absolute, follow};
+use super::backup::follow;
+use super::directories::volume_of;
 use super::place::{Place, Swarm};
 use crate::app::{App, Failure};
 use crate::grammar::Matches;
 use crate::output::human::unsigned_size;
 use crate::output::print;
-
-/// Returns the name of the volume that a directory is.
-async fn volume_of(app: &App, path: &str) -> Result<String, Failure> {
-    let path = absolute(path)?;
-    let path: std::path::PathBuf = std::path::Path::new(&path).components().collect();
-    let mut records: Vec<SwarmVolume> = app.unversioned().get_as("/skep/v1/swarm-volumes").await?;
-    records.retain(|record| record.directory.as_deref().is_some_and(|own| path == std::path::Path::new(own)));
-    let cause = match &records[..] {
-        [one] => return Ok(one.name.clone()),
-        [] => "no volume of the swarm has this directory",
-        _ => "several nodes have a volume there",
-    };
-    Err(Failure::new(format!("copy {}: {cause}: use a name from skep volume ls --swarm", path.display())))
-}
 
 pub(super) async fn run(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let [given, volume] = [0, 1].map(|position| matches.arg(position));

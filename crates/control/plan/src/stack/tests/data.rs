@@ -2,7 +2,7 @@
 
 use skep_options::protect;
 use skep_types::OriginId;
-use skep_types::directory::{DirectoryId, HostDirectory, Unfit};
+use skep_types::directory::{DirectoryId, HostDirectory, MAX_DIRECTORIES, Unfit};
 use skep_types::object::{Cluster, Node};
 use skep_types::spec::ClusterSpec;
 use skep_types::stack_plan::{PlacementCause, PlannedDirectory};
@@ -108,6 +108,18 @@ fn deployed_bind_mount_stays_until_the_swarm_is_protected() {
     set_target(&mut store, Some("s3://b"));
     let plan = deploy(&store, project("/shop", Ok(Some(id(7)))));
     assert_eq!((ties(&plan), plan.directories.len(), plan.questions), (vec![None, None], 1, vec![]));
+}
+
+#[test]
+fn node_with_too_many_directories_is_named_as_the_cause() {
+    let mut store = swarm();
+    edit_manager(&mut store, |node| {
+        let directory =
+            |number| (format!("old{number}"), HostDirectory { path: format!("/old/{number}"), ..HostDirectory::default() });
+        node.description.volumes.get_or_insert_default().directories = (0..MAX_DIRECTORIES).map(directory).collect();
+    });
+    let plan = deploy(&store, project("/shop", Ok(Some(id(7)))));
+    assert_eq!(plan.placements[0].1, PlacementCause::Bind(PATH.to_owned(), Unfit::TooMany));
 }
 
 #[test]

@@ -230,8 +230,11 @@ impl<'a> NodeFinder<'a> {
     /// Returns the reason why a path cannot be a volume. Requests the answer of its node if that is missing.
     fn unfit(&mut self, path: &str, node: &Node, members: &[&ServiceSpec], services: &[StackService]) -> Option<Unfit> {
         let store = self.store;
-        if node.state != NodeState::Ready || node.directories().count() + self.plan.directories.len() >= MAX_DIRECTORIES {
+        if node.state != NodeState::Ready {
             return Some(Unfit::Node);
+        }
+        if node.directories().count() + self.plan.directories.len() >= MAX_DIRECTORIES {
+            return Some(Unfit::TooMany);
         }
         if self.facts.project.as_ref().is_some_and(|project| Path::new(project).starts_with(path)) {
             return Some(Unfit::OfHost);
