@@ -143,7 +143,7 @@ fn plan_services(store: &Store, services: &[StackService], plan: &mut StackPlan)
                 plan.notices.push((spec.name.clone(), Notice::Scaled { replicas, requested }));
             }
             let mut questions = questions::of_service(old, &spec, &given);
-            questions.retain(|question| !questions::is_same_directory(store, &plan.directories, question));
+            questions.retain(|question| !questions::is_same_directory(store, &plan.directories, &old.spec, question));
             plan.questions.extend(questions.into_iter().map(|question| (spec.name.clone(), question)));
             action = if old.spec.mode.as_str() != spec.mode.as_str() {
                 ServiceAction::Replace

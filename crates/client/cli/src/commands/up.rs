@@ -279,12 +279,13 @@ async fn provide_files(
     live: Option<LiveFiles>,
 ) -> Result<(Uploads, BTreeMap<String, Vec<String>>, GoalContext), Failure> {
     let (in_use, copies) = (&deployed.binds_in_use(), &deployed.copies());
-    let has_binds =
-        stack.services.iter().flat_map(|service| mounts::mounts(&service.body)).any(|mount| mount["Type"] == "bind");
+    let is_bind = |mount: &Value| mount["Type"] == "bind" || mounts::bound_path(mount).is_some();
+    let has_binds = stack.services.iter().flat_map(|service| mounts::mounts(&service.body)).any(is_bind);
     // A preview must neither write to the directories of its stack, nor get their data.
     let is_preview = live.is_some();
     let is_on_node = has_binds && !is_preview && send::is_on_node(app, directory).await?;
     let mut needs = mounts::decide(stack, &Surroundings { directory, is_on_node, in_use, copies, examine: &pack::examine });
+    paths::require(app, &needs.required).await?;
     let mut uploads = Uploads::pack(app, stack, &needs, deployed, &live.unwrap_or_default(), is_preview).await?;
     needs.questions.append(&mut uploads.questions);
     let project = is_on_node.then(|| directory.display().to_string());
@@ -293,6 +294,8 @@ async fn provide_files(
     for path in needs.directories.keys().filter(|path| is_on_node && Path::new(path).starts_with(directory)) {
         paths.insert(path.clone(), [(manager.to_owned(), PathAnswer::Found(paths::describe(app, path).await?))].into());
     }
+    // A key gets no answers, and deploys these volumes as they are. It would be refused if the plan had to request them.
+    paths.extend(paths::ask_nodes(app, &needs.bound).await?);
     let files =
         FilesBody { manager: manager.to_owned(), project, filled: uploads.new_volumes(), paths, volumes: needs.directories };
     Ok((uploads, needs.notes, GoalContext { paths: needs.paths, questions: needs.questions, files, ..GoalContext::default() }))

@@ -109,9 +109,10 @@ fn open_ports(spec: &ServiceSpec) -> Vec<Question> {
     databases.chain(hosts::bypassed(spec).into_iter().map(|(host, port)| Question::Bypass { host, port })).collect()
 }
 
-/// True if a question is about a bind mount that gives way to a volume with the same files.
-pub(super) fn is_same_directory(store: &Store, planned: &[PlannedDirectory], question: &Question) -> bool {
-    let Question::OtherFiles { old, new, .. } = question else { return false };
+/// True if a question is about a bind mount, or a volume that binds a path, that gives way to a volume with the same files.
+pub(super) fn is_same_directory(store: &Store, planned: &[PlannedDirectory], spec: &ServiceSpec, question: &Question) -> bool {
+    let Question::OtherFiles { target, old, new } = question else { return false };
+    let old = mount_at(spec, target).and_then(|mount| mount.volume_options.get("device")).unwrap_or(old);
     let held = || Some(&store.node(store.volume(new)?.holder)?.directory(new)?.path);
     let path = planned.iter().find(|directory| directory.volume == *new).map(|directory| &directory.path).or_else(held);
     path.is_some_and(|path| Path::new(old).starts_with(path))

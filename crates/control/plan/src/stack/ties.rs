@@ -2,6 +2,7 @@
 //! with a constraint. Placement itself keeps groups and the replicas that share a volume together: for these, only their constraints are
 //! checked.
 
+mod bound;
 mod directories;
 mod host;
 mod search;
@@ -25,6 +26,7 @@ use crate::constraint::admits;
 
 /// Adds the volumes and constraints to the services, and their causes to the plan. The first `selected` services are deployed.
 pub(super) fn plan(store: &Store, facts: &FileFacts, services: &mut [StackService], selected: usize, plan: &mut StackPlan) {
+    let facts = &bound::with_names(store, facts, services);
     let mut finder = NodeFinder { store, facts, selected, plan };
     finder.use_existing(services);
     finder.check_groups(services);

@@ -41,6 +41,10 @@ pub(super) struct MountNeeds {
     pub(super) paths: BTreeMap<String, BTreeSet<String>>,
     /// The writable ones of them, each with the name of the volume that the managers may make of it.
     pub(super) directories: BTreeMap<String, String>,
+    /// The ones among these that are the content of a named volume.
+    pub(super) bound: BTreeSet<String>,
+    /// New system paths that no node creates, each with a service that mounts it.
+    pub(super) required: BTreeMap<String, String>,
     /// A line of the plan for each decision, by service.
     pub(super) notes: BTreeMap<String, Vec<String>>,
     /// Losses that the user must accept, each with the name of its service.
@@ -73,6 +77,23 @@ pub(super) fn is_global(spec: &Value) -> bool {
 pub(super) fn bound_path(mount: &Value) -> Option<&str> {
     let options = &mount["VolumeOptions"]["DriverConfig"]["Options"];
     if text(&options["o"]).split(',').any(|flag| flag.trim() == "bind") { options["device"].as_str() } else { None }
+}
+
+/// Returns the directories that volumes bind without further options, and that no other mount of the stack overlaps.
+fn plainly_bound(stack: &Stack) -> BTreeSet<String> {
+    let all = || stack.services.iter().flat_map(|service| mounts(&service.body));
+    let is_plain = |mount: &&Value| {
+        let mut flags = text(&mount["VolumeOptions"]["DriverConfig"]["Options"]["o"]).split(',');
+        mount["ReadOnly"] != true && flags.all(|flag| matches!(flag.trim(), "bind" | "rw"))
+    };
+    let is_alone = |mount: &Value, path: &Path| {
+        let others = all().filter(|other| other["Source"] != mount["Source"]);
+        let paths =
+            others.filter_map(|other| if other["Type"] == "bind" { other["Source"].as_str() } else { bound_path(other) });
+        !paths.map(Path::new).any(|other| !is_system(other) && (path.starts_with(other) || other.starts_with(path)))
+    };
+    let paths = all().filter(is_plain).filter_map(|mount| bound_path(mount).filter(|path| is_alone(mount, Path::new(path))));
+    paths.map(str::to_owned).collect()
 }
 
 impl Surroundings<'_> {
@@ -118,6 +139,7 @@ impl Surroundings<'_> {
 /// Rewrites the bind mounts of a stack.
 pub(super) fn decide(stack: &mut Stack, surroundings: &Surroundings<'_>) -> MountNeeds {
     let writable = surroundings.writable(stack);
+    let plainly_bound = plainly_bound(stack);
     let mut needs = MountNeeds::default();
     let shown = |path: &Path| match path.strip_prefix(surroundings.directory) {
         Ok(inner) => Path::new(".").join(inner).display().to_string(),
@@ -145,6 +167,10 @@ pub(super) fn decide(stack: &mut Stack, surroundings: &Surroundings<'_>) -> Moun
         };
         for path in mounts(&service.body).filter_map(bound_path).filter(is_on_one_node) {
             needs.paths.entry(name.clone()).or_default().insert(path.to_owned());
+            if plainly_bound.contains(path) {
+                needs.directories.insert(path.to_owned(), volume_name(Path::new(path)));
+                needs.bound.insert(path.to_owned());
+            }
         }
         for mount in mounts_mut(&mut service.body).filter(|mount| mount["Type"] == "bind") {
             let path = PathBuf::from(text(&mount["Source"]));
@@ -196,7 +222,13 @@ pub(super) fn decide(stack: &mut Stack, surroundings: &Surroundings<'_>) -> Moun
                     let is_read_only = mount["ReadOnly"] == true;
                     *mount = json!({"Type": "volume", "Source": volume, "Target": target, "ReadOnly": is_read_only, "VolumeOptions": options});
                 }
-                _ if !is_local && is_system(&path) && (!is_runtime(&path) || is_socket(&path)) => {}
+                // A directory in the place of a device, a socket or a file of the system would harm the host.
+                _ if !is_local && is_system(&path) && !is_created_if_missing(&path) => {
+                    let is_new = !surroundings.in_use.contains_key(text(&mount["Source"]));
+                    if is_new && !is_socket(&path) && mount["BindOptions"]["CreateMountpoint"] != true {
+                        needs.required.insert(path.display().to_string(), name.clone());
+                    }
+                }
                 _ => {
                     if is_local
                         && mount["ReadOnly"] != true
@@ -222,6 +254,11 @@ pub(super) fn decide(stack: &mut Stack, surroundings: &Surroundings<'_>) -> Moun
         }
     }
     needs
+}
+
+/// True for the system paths that are plain directories.
+fn is_created_if_missing(path: &Path) -> bool {
+    !is_socket(path) && (is_runtime(path) || path.starts_with("/lib/modules") || path.starts_with("/usr/src"))
 }
 
 fn read_only_question(service: &str, file: &str) -> String {
@@ -287,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn single_file_is_writable_or_a_question_and_a_bound_volume_ties_its_service() {
+    fn single_file_is_writable_or_a_question_and_a_bound_volume_is_a_directory() {
         let file =
             "services: {db: {image: i, volumes: ['./a.json:/a', 'data:/d']}, reader: {image: i, volumes: ['./a.json:/a:ro']}}
 volumes: {data: {driver_opts: {type: none, o: bind, device: ./data}}}";
@@ -310,7 +347,7 @@ volumes: {data: {driver_opts: {type: none, o: bind, device: ./data}}}";
             assert_eq!(Vec::from_iter(&needs.paths["app_db"]), paths);
             assert_eq!(needs.sent.contains_key("app_reader"), !is_bound, "a reader sees what is written");
             assert_eq!(needs.questions.len(), questions);
-            assert!(!needs.directories.contains_key("/x/data"));
+            assert!(needs.directories.contains_key("/x/data") && needs.bound.contains("/x/data"));
         }
     }
 
@@ -321,6 +358,30 @@ volumes: {data: {driver_opts: {type: none, o: bind, device: ./data}}}";
         let needs =
             decide(&mut stack, &Surroundings { directory, is_on_node: true, in_use, copies, examine: &|_| LocalPath::Missing });
         assert!(needs.paths.is_empty() && mounts(&stack.services[0].body).all(|mount| mount["Type"] == "tmpfs"));
+    }
+
+    #[test]
+    fn system_paths_are_created_or_required() {
+        let (directory, in_use, copies) = (Path::new("/x"), &BTreeMap::new(), &BTreeSet::new());
+        let mut stack = stack("services: {app: {image: i, volumes: ['/dev/dri:/d', '/lib/modules:/m:ro', '/run/a.sock:/s']}}");
+        let needs =
+            decide(&mut stack, &Surroundings { directory, is_on_node: true, in_use, copies, examine: &|_| LocalPath::Missing });
+        let created = mounts(&stack.services[0].body).filter(|mount| mount["BindOptions"]["CreateMountpoint"] == true);
+        assert_eq!(Vec::from_iter(created.map(|mount| &mount["Source"])), ["/lib/modules"]);
+        assert_eq!((needs.required, needs.paths.len()), ([("/dev/dri".to_owned(), "app_app".to_owned())].into(), 0));
+    }
+
+    #[test]
+    fn bound_volume_with_other_options_or_inner_mounts_stays() {
+        for (flags, other) in [("bind,noexec", "/other"), ("bind", "/srv/pg/logs"), ("bind", "/srv")] {
+            let (directory, in_use, copies) = (Path::new("/x"), &BTreeMap::new(), &BTreeSet::new());
+            let file = format!(
+                "services: {{db: {{image: i, volumes: ['data:/d', '{other}:/o']}}}}
+volumes: {{data: {{driver_opts: {{type: none, o: '{flags}', device: /srv/pg}}}}}}"
+            );
+            let surroundings = Surroundings { directory, is_on_node: true, in_use, copies, examine: &|_| LocalPath::Directory };
+            assert_eq!(decide(&mut stack(file.leak()), &surroundings).bound, BTreeSet::new(), "{flags} {other}");
+        }
     }
 
     #[test]

@@ -35,8 +35,11 @@ pub(super) async fn ask_nodes(
     app: &App,
     paths: &BTreeSet<String>,
 ) -> Result<BTreeMap<String, BTreeMap<String, PathAnswer>>, Failure> {
-    let nodes = app.client().await?.call("GET", "/nodes", None).await?;
     let mut all = BTreeMap::new();
+    if paths.is_empty() {
+        return Ok(all);
+    }
+    let nodes = app.client().await?.call("GET", "/nodes", None).await?;
     for path in paths {
         let ask = async |node: &Value| {
             let id = text(&node["ID"]);
@@ -47,6 +50,19 @@ pub(super) async fn ask_nodes(
         all.insert(path.clone(), iter(ready).map(ask).buffered(PARALLEL).collect().await);
     }
     Ok(all)
+}
+
+/// Fails if all nodes that are ready lack one of some paths. Each path comes with a service that mounts it.
+pub(super) async fn require(app: &App, paths: &BTreeMap<String, String>) -> Result<(), Failure> {
+    let is_missing = |answer: &PathAnswer| matches!(answer, PathAnswer::Found(HostPath { exists: false, .. }));
+    let all = ask_nodes(app, &paths.keys().cloned().collect()).await?;
+    match all.iter().find(|(_, answers)| !answers.is_empty() && answers.values().all(is_missing)) {
+        Some((path, _)) => Err(Failure::new(format!(
+            "deploy {}: no node that is ready has {path}: remove the mount, or provide the path on a node. Nothing was changed",
+            paths[path]
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Returns the IDs of the nodes with the files of a volume.

@@ -110,6 +110,44 @@ fn deployed_bind_mount_stays_until_the_swarm_is_protected() {
     assert_eq!((ties(&plan), plan.directories.len(), plan.questions), (vec![None, None], 1, vec![]));
 }
 
+/// Returns a project whose volume `bound` has the options that bind the directory `data`.
+fn bound_project(found: Option<DirectoryId>) -> StackSpec {
+    let mut goal = project("/shop", Ok(found));
+    goal.services.truncate(1);
+    let options = [("type", "none"), ("o", "bind"), ("device", PATH)].map(|(key, value)| (key.to_owned(), value.to_owned()));
+    goal.services[0].spec.task.container.mounts = vec![Mount { volume_options: options.into(), ..volume("bound", "/d") }];
+    goal
+}
+
+#[test]
+fn bound_volume_keeps_its_name_and_is_protected_in_its_directory() {
+    let mut store = swarm();
+    let plan = deploy(&store, bound_project(Some(id(7))));
+    assert_eq!((ties(&plan), plan.directories.len()), (vec![Some(1)], 0), "without protection");
+    set_target(&mut store, Some("s3://b"));
+    assert_eq!(ties(&deploy(&store, bound_project(None))), [Some(1)], "a missing directory is not created");
+    let plan = deploy(&store, bound_project(Some(id(7))));
+    let spec = &plan.services[0].spec;
+    assert_eq!((ties(&plan), &*plan.directories[0].volume), (vec![None], "bound"));
+    assert_eq!(spec.task.container.mounts, [volume("bound", "/d")]);
+    let options = protection::options(&store, spec);
+    assert!(options.backup().is_some() && options.standby().is_some());
+}
+
+#[test]
+fn deployed_bound_volume_gets_the_name_of_its_directory_without_a_question() {
+    let mut store = swarm();
+    let plan = deploy(&store, bound_project(Some(id(7))));
+    carry_out(&mut store, &plan);
+    edit_manager(&mut store, |node| {
+        let volume = NodeVolume { files: Some(VolumeFiles::default()), has_options: true, ..NodeVolume::default() };
+        node.description.volumes.get_or_insert_default().by_name.insert("bound".to_owned(), volume);
+    });
+    set_target(&mut store, Some("s3://b"));
+    let plan = deploy(&store, bound_project(Some(id(7))));
+    assert_eq!((ties(&plan), &*plan.directories[0].volume, &plan.questions), (vec![None], "shop_data", &vec![]));
+}
+
 #[test]
 fn node_with_too_many_directories_is_named_as_the_cause() {
     let mut store = swarm();

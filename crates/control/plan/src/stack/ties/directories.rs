@@ -15,6 +15,7 @@ use skep_types::stamp::{ClaimedFiles, NodeVolume};
 use skep_types::{NodeId, Time};
 
 use super::NodeFinder;
+use super::bound::is_bound_to;
 use super::users::{local_volumes, path_of};
 use crate::volume::{generation, has_files, is_missing, is_unconfirmed, record_at, users};
 
@@ -26,6 +27,12 @@ pub fn simulate_adoption(store: &Store, volume: &str, node: NodeId, now: Time) -
     let mut changes = VolumeChanges::new(store);
     changes.put(record);
     changes.into_writes().into_iter().map(|(_, _, op)| op).collect()
+}
+
+/// True if the swarm or a label requests a standby or backups for one of some services.
+pub(super) fn needs_protection<'a>(store: &Store, mut specs: impl Iterator<Item = &'a ServiceSpec>) -> bool {
+    protect::Settings::of(store.cluster().map(|cluster| &cluster.spec.labels)).is_some()
+        || specs.any(|spec| standby::is_requested(&spec.labels) || backup::first_label(&spec.labels).is_some())
 }
 
 /// Returns the bind mounts of a path, and of those below it.
@@ -43,6 +50,12 @@ fn convert(services: &mut [StackService], path: &str, volume: &str, root: &str) 
         paths.remove(path);
         let volume_labels: Labels =
             spec.labels.get_key_value(STACK_LABEL).map(|(key, stack)| (key.clone(), stack.clone())).into_iter().collect();
+        for mount in spec.task.container.mounts.iter_mut().filter(|mount| is_bound_to(mount, path)) {
+            let part = Path::new(path).strip_prefix(root).unwrap_or(Path::new("")).join(&mount.subpath);
+            part.to_string_lossy().trim_end_matches('/').clone_into(&mut mount.subpath);
+            volume.clone_into(&mut mount.source);
+            mount.volume_options.clear();
+        }
         for mount in spec.task.container.mounts.iter_mut().filter(|mount| mount.kind == MountKind::Bind) {
             let source = Path::new(&mount.source);
             if !source.starts_with(path) {
@@ -198,10 +211,7 @@ impl<'a> NodeFinder<'a> {
         let store = self.store;
         let Some((name, node)) = self.facts.volumes.get(path).zip(store.node(node)) else { return false };
         let members: Vec<&ServiceSpec> = services.iter().filter(|one| one.paths.contains(path)).map(|one| &one.spec).collect();
-        let is_requested =
-            |spec: &&ServiceSpec| standby::is_requested(&spec.labels) || backup::first_label(&spec.labels).is_some();
-        let is_wanted = protect::Settings::of(store.cluster().map(|cluster| &cluster.spec.labels)).is_some()
-            || members.iter().any(is_requested);
+        let is_wanted = needs_protection(store, members.iter().copied());
         let is_bound =
             |spec: &&ServiceSpec| store.service_by_name(&spec.name).is_some_and(|old| binds(&old.spec, path).next().is_some());
         // Another mount would replace the tasks. The volumes of a preview are deleted with it.
@@ -252,18 +262,26 @@ impl<'a> NodeFinder<'a> {
                 && (mount.bind.create_source || found.is_some())
                 && !mount.source.contains("{{")
         };
-        let is_bound_volume = |mount: &Mount| mount.kind == MountKind::Volume && path_of(mount).starts_with(path);
+        // As under Docker, the directory of such a volume is not created.
+        let is_bound_volume = |mount: &Mount| {
+            mount.kind == MountKind::Volume
+                && path_of(mount).starts_with(path)
+                && !(is_bound_to(mount, path) && found.is_some())
+        };
         let selected: BTreeSet<&String> =
             services[..self.selected].iter().filter(|one| one.paths.contains(path)).map(|one| &one.spec.name).collect();
         let is_planned = |name: &String| services[..self.selected].iter().any(|one| one.spec.name == *name);
         let deployed = store.services().map(|service| &service.spec).filter(|spec| !is_planned(&spec.name));
         let mut others =
             services[..self.selected].iter().map(|one| &one.spec).filter(|spec| !selected.contains(&spec.name)).chain(deployed);
+        let uses_path = |spec: &ServiceSpec| {
+            binds(spec, path).next().is_some() || spec.task.container.mounts.iter().any(|mount| is_bound_to(mount, path))
+        };
         let is_elsewhere = |volume: &str| self.volume_nodes(volume).first().is_some_and(|holder| *holder != node.id);
         let reasons = [
             (!members.iter().flat_map(|spec| binds(spec, path)).all(is_plain), Unfit::MountOptions),
             (members.iter().flat_map(|spec| &spec.task.container.mounts).any(is_bound_volume), Unfit::MountOptions),
-            (selected.is_empty() || others.any(|spec| binds(spec, path).next().is_some()), Unfit::OtherUser),
+            (selected.is_empty() || others.any(uses_path), Unfit::OtherUser),
             (
                 node.directories().any(|(_, inner)| inner.path != path && Path::new(&inner.path).starts_with(path)),
                 Unfit::HasVolume,

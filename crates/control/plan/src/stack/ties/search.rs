@@ -9,6 +9,7 @@ use skep_types::spec::Mount;
 use skep_types::stack_plan::{NodeFiles, Obstacle, PathFact, StackService};
 
 use super::NodeFinder;
+use super::bound::is_bound_to;
 use super::users::{FileUsers, path_of};
 
 /// The result of a search.
@@ -89,8 +90,14 @@ impl<'a> NodeFinder<'a> {
             _ => None,
         };
         let filled: Vec<_> = answers.iter().filter_map(identity).collect();
+        let mounts = || members.iter().flat_map(|one| &one.spec.task.container.mounts);
+        if filled.is_empty() && mounts().any(|mount| is_bound_to(mount, path)) {
+            // No node creates the directory of such a volume.
+            let mut nodes = answers.iter().filter(|(_, fact)| **fact == PathFact::Empty).map(|(node, _)| *node);
+            return nodes.find(|node| self.fits(members, *node)).into_iter().collect();
+        }
         let writes = |mount: &Mount| !mount.read_only && path_of(mount).starts_with(path);
-        if filled.len() == answers.len() && !members.iter().flat_map(|one| &one.spec.task.container.mounts).any(writes) {
+        if filled.len() == answers.len() && !mounts().any(writes) {
             // Any node can provide it, so the other paths decide.
             return Vec::new();
         }
