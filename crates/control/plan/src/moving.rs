@@ -27,7 +27,7 @@ use skep_types::volume_record::{Remedy, VolumeRecord, slot_name};
 use skep_types::{MoveId, NodeId, ServiceId, Time};
 
 use crate::constraint::{fits_all, repinned};
-use crate::volume::{self, Ties, User, is_held};
+use crate::volume::{self, Location, Ties, User, is_held};
 use crate::{group, lack_of_room, standby};
 
 /// Max duration of the last pass. Meanwhile, the service does not run.
@@ -293,10 +293,6 @@ fn next_task<'a>(store: &'a Store, service: &Service, state: &VolumeMove) -> Opt
     desired_task(store, service, state.slot).filter(|task| is_prepared(task) && task.status.state != TaskState::Complete)
 }
 
-fn is_elsewhere(store: &Store, volume: &str, node: NodeId) -> bool {
-    store.volume(volume).is_some_and(|record| record.holder != node)
-}
-
 /// Decides how a move continues.
 #[must_use]
 pub fn judge(store: &Store, service: &Service, state: &VolumeMove, reports: &Reports, now: Time) -> Verdict {
@@ -315,13 +311,14 @@ pub fn judge(store: &Store, service: &Service, state: &VolumeMove, reports: &Rep
             let runs = |task: &Arc<Task>| task.node == Some(state.to) && task.running_since.is_some();
             let next = desired_task(store, service, state.slot).filter(|_| !service.spec.mode.is_job());
             // The task cannot run before a user has moved its other volumes, too.
-            let is_split = || volume::names(store, service, state.slot).iter().any(|name| is_elsewhere(store, name, state.to));
+            let is_split =
+                |task: &Task| matches!(volume::locate(store, task, &volume::names_of(store, task)), Location::Split(_));
             // Nor does it start if the target has lost those that were there before.
             let is_lost = |name: &String| {
                 !state.volumes.contains(name) && store.volume(name).is_some_and(|record| volume::is_missing(store, record))
             };
             let has_lost = || volume::names(store, service, state.slot).iter().any(is_lost);
-            let is_over = next.is_none_or(|task| runs(task) || (task.node.is_none() && is_split()) || has_lost());
+            let is_over = next.is_none_or(|task| runs(task) || (task.node.is_none() && is_split(task)) || has_lost());
             return if is_over { Verdict::Enter(MoveStep::Done) } else { Verdict::Wait };
         }
         _ => {}

@@ -92,7 +92,11 @@ pub fn is_calm(store: &Store, reports: &StandbyReports) -> bool {
 /// Returns the standby of a volume's recorded files, with the service that stores it.
 #[must_use]
 pub fn of_volume<'a>(store: &'a Store, volume: &str) -> Option<(&'a Arc<Service>, &'a Standby)> {
-    let is_it = |standby: &&Standby| standby.volumes.iter().any(|name| name == volume);
+    // A service on another node may have its own files under the same name.
+    let holder = store.volume(volume).map(|record| record.holder);
+    let is_it = |standby: &&Standby| {
+        standby.volumes.iter().any(|name| name == volume) && holder.is_none_or(|holder| holder == standby.primary)
+    };
     store.with_standbys().find_map(|service| Some((service, service.standbys.iter().find(is_it)?)))
 }
 

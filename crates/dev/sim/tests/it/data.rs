@@ -19,6 +19,15 @@ fn generated_actions_lose_no_rows() {
     assert!(outcomes.iter().any(|counts| counts.backups > 0) && outcomes.iter().any(|counts| counts.remedies > 0));
 }
 
+/// A move to a node with an old copy of a removed volume, and the standby of a namesake, have left tasks without advice.
+#[test]
+fn move_and_namesake_leave_no_task_without_advice() {
+    for seed in [1281, 1991] {
+        let (setup, steps) = generate(seed);
+        assert_eq!(run(seed, setup, &steps[..10]).violation.map(|violation| violation.to_string()), None, "seed {seed}");
+    }
+}
+
 #[test]
 fn move_ends_although_its_target_has_lost_another_volume_of_the_task() {
     use skep_sim::data::{Action, Database, Outage, Setup, Step, Target, Then};
