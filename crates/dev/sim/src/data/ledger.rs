@@ -7,6 +7,7 @@ use std::time::Duration;
 use skep_options::VOLUME_WAIT;
 use skep_plan::constraint::fits_all;
 use skep_state::Store;
+use skep_types::moving::MoveStep;
 use skep_types::object::NodeState;
 use skep_types::spec::{Availability, Labels, ServiceSpec, UpdateOrder};
 use skep_types::standby::Failover;
@@ -86,6 +87,8 @@ pub(super) struct Ledger {
     overlapping: BTreeSet<TaskId>,
     /// The volumes for which a command of the user has accepted a loss.
     pub(super) accepted: BTreeSet<&'static str>,
+    /// A restore has not replaced the files yet.
+    is_restoring: bool,
     /// The last time at which the volumes were not protected.
     unprotected_at: Time,
     /// The last time at which no host with the newest files of both volumes could run the database.
@@ -117,6 +120,12 @@ impl Ledger {
         self.outages.get(&host).is_some_and(|(_, end)| *end >= now)
     }
 
+    /// Ends the consent to a loss for the volumes that are written again. A database with its own files does not write the others.
+    pub(super) fn forget_acceptance(&mut self, now: Time) {
+        let last_row = |name: &&str| Some(self.rows[self.newest.get(name)?.files.last?].time);
+        self.accepted.retain(|name| last_row(name).is_some_and(|time| now.since(time) > TICK));
+    }
+
     /// Returns the end of the last outage of any host.
     pub(super) fn calm_from(&self) -> Time {
         self.outages.values().map(|(_, end)| *end).max().unwrap_or_default()
@@ -126,6 +135,8 @@ impl Ledger {
     pub(super) fn observe(&mut self, world: &World, store: &Store) -> Result<(), Finding> {
         let now = world.now();
         self.failovers.extend(store.services().flat_map(|service| &service.failovers).map(|found| (found.id, found.clone())));
+        let mut moves = store.moving().filter_map(|service| service.volume_move.as_deref());
+        self.is_restoring = moves.any(|state| state.restore.is_some() && state.step < MoveStep::Switched);
         let spec = store.service_by_name(DATABASE).map(|service| &service.spec);
         if !spec.is_some_and(|spec| protects(&spec.labels)) {
             self.unprotected_at = now;
@@ -244,7 +255,8 @@ impl Ledger {
             all.takeovers.get(&failover.id).and_then(|volumes| volumes.get(name)).is_some_and(|volume| volume.files == files)
         };
         let is_later = |failover: &&Failover| lost.first().is_some_and(|last| *last <= failover.at);
-        if let Some(failover) = self.failovers.values().filter(is_later).filter(has_files).max_by_key(|failover| failover.at) {
+        // If nothing was written in between, later failovers have the same files, and have lost nothing.
+        if let Some(failover) = self.failovers.values().filter(is_later).filter(has_files).min_by_key(|failover| failover.at) {
             self.judge_failover(failover, &lost)?;
             self.counts.failovers += 1;
             return Ok(false);
@@ -306,7 +318,9 @@ impl Ledger {
             }
         } else if host != newest.host {
             self.counts.moves += 1;
-            if self.accepted.remove(name) || self.unprotected_at.after(TICK) >= container.created {
+            // The consent to a restore is for the start after it.
+            let is_accepted = if self.is_restoring { self.accepted.contains(name) } else { self.accepted.remove(name) };
+            if is_accepted || self.unprotected_at.after(TICK) >= container.created {
                 newest.abandoned_at = now;
             }
         }

@@ -215,7 +215,7 @@ impl User {
     fn forget_acceptance(&self) {
         let runs = |store: Arc<Store>| store.service_by_name(DATABASE).is_some_and(|service| service.spec.mode.replicas() > 0);
         if self.store().is_some_and(runs) {
-            self.scene.ledger().accepted.clear();
+            self.scene.ledger().forget_acceptance(self.scene.world.now());
         }
     }
 
