@@ -88,6 +88,23 @@ fn only_own_branches_get_a_preview(w: &mut Testbed) {
     assert_eq!(stacks(w), "shop");
 }
 
+/// GitLab protects and masks new variables by default. No test runs GitLab, so this one compares the guide's text with its jobs.
+#[test]
+fn guide_gives_previews_in_gitlab_all_variables_except_the_deploy_key() {
+    let advice = GUIDE.split("\n\n").find(|paragraph| paragraph.starts_with("For GitLab")).expect("a paragraph on GitLab");
+    let advice = advice.replace('\n', " ");
+    let variables_after = |words: &str| {
+        let (_, rest) = advice.split_once(words).unwrap_or_else(|| panic!("the guide lacks {words:?}: {advice}"));
+        let clause = rest.split([',', '.']).next().unwrap_or_default();
+        Vec::from_iter(clause.split('`').skip(1).step_by(2))
+    };
+    assert_eq!(variables_after("clear **Protect** for all except"), ["SKEP_DEPLOY_KEY"]);
+    assert_eq!(variables_after("**Visible** for the keys"), ["SKEP_KNOWN_HOSTS"]);
+
+    let (_, job) = blocks("yaml")[1].split_once("\npreview:").expect("a job for previews");
+    assert!(!job.contains("SKEP_DEPLOY_KEY"), "merge requests get no protected variable: {job}");
+}
+
 mod long {
     use super::*;
 
