@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 mod backups;
+pub mod data;
 pub mod deploy;
 mod describe;
 mod failures;

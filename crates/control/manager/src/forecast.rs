@@ -1,6 +1,7 @@
-//! Forecasts: simulates a change on a copy of the tables. Nothing is written.
+//! Forecasts, which simulate a change on a copy of the tables, and the status of the data. Nothing is written.
 
 use skep_options::DRAIN;
+use skep_plan::status::{DataStatus, status};
 use skep_plan::{Baseline, idle_slots, standbys_of};
 use skep_state::{Op, Store, Transaction};
 use skep_types::Time;
@@ -9,17 +10,28 @@ use skep_types::forecast::{ForecastRequest, ServiceChange, TaskForecast};
 use skep_types::object::{Node, NodeState};
 use skep_types::spec::{Availability, ServiceMode, ServiceSpec};
 
-use crate::Manager;
 use crate::control::{add_service, find_node, find_service, node_removal, replace_spec};
 use crate::error::rpc;
 use crate::images::Images;
 use crate::zones::TimeZones;
+use crate::{Manager, reads};
 
 /// Max replicas of the services in a simulation. The simulation of this many takes two seconds, and its time grows faster than their
 /// number.
 const MAX_REPLICAS: u64 = 10_000;
 
 impl Manager {
+    /// Returns whether the data of the swarm are safe.
+    ///
+    /// # Errors
+    /// [`ControlError`] if there is no quorum.
+    pub async fn data_status(&self) -> Result<DataStatus, ControlError> {
+        let store = reads::current_store(&self.shared).await?;
+        let now = self.shared.clock.now();
+        let done = tokio::task::spawn_blocking(move || status(&store, now)).await;
+        done.map_err(|e| rpc(Code::Internal, format!("judge the data: {e}")))
+    }
+
     /// Returns what each of several alternative changes would do to the tasks, based on the tables of this manager.
     ///
     /// # Errors

@@ -77,6 +77,7 @@ pub use observer::Observer;
 pub use recovery::{SwarmBackups, SwarmTarget};
 pub use repair::{Restored, check_log, dump_for_previous, force_single, stored_tables};
 /// Storage of a manager's log, and the keys that encrypt it.
+pub use skep_plan::status::DataStatus;
 pub use skep_raft::{DirStorage, KeyId, KeyRing, LogKey, Storage, Turns};
 pub use tables::{TableUpdate, Tables, Watcher};
 pub use zones::{HostTimeZones, TimeZones};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_recursion::async_recursion as boxed;
-use skep_manager::Manager;
+use skep_manager::{DataStatus, Manager};
 use skep_types::control::ControlError;
 use skep_types::forecast::{ForecastRequest, TaskForecast};
 use skep_types::history::StackChange;
@@ -27,6 +27,15 @@ impl SwarmNode {
     #[boxed]
     pub async fn forecast(&self, alternatives: Vec<ForecastRequest>) -> Result<Vec<Vec<TaskForecast>>, ControlError> {
         self.manager()?.forecast(alternatives).await
+    }
+
+    /// Returns whether the data of the swarm are safe.
+    ///
+    /// # Errors
+    /// Fails if there is no quorum, or if this host is not a manager.
+    #[boxed]
+    pub async fn data_status(&self) -> Result<DataStatus, ControlError> {
+        self.manager()?.data_status().await
     }
 
     /// Returns the versions of a stack; see [`Manager::stack_versions`].

@@ -163,7 +163,7 @@ fn waits(item: &BackupItem, now: Time) -> bool {
 }
 
 /// True if a user has stopped a service whose backups need its container. Nothing is wrong with them until it runs again.
-fn rests(store: &Store, service: &Service) -> bool {
+pub(crate) fn rests(store: &Store, service: &Service) -> bool {
     service.spec.mode.is_stopped()
         && !service.is_asleep()
         && store.options(service.id).backup().is_some_and(|settings| settings.dump.is_some())
@@ -473,27 +473,4 @@ pub fn after_failed_check(service: &Service, volume: &str, cause: &str) -> Optio
     item.warning = Some(brief(&format!("{UNREADABLE}: {cause}"), MAX_ERROR));
     (item.unchanged, item.check, item.has_failed_check) = (None, None, true);
     Some(next)
-}
-
-/// Returns what is wrong with the backups of a service, and since when.
-pub(crate) fn problem(store: &Store, service: &Service) -> Option<(Option<Time>, String)> {
-    let items = || service.backup.iter().filter(|_| !rests(store, service)).flat_map(|state| &state.items);
-    let failed = items().find_map(|(name, item)| {
-        let failure = item.failure.as_ref()?;
-        Some((Some(failure.at), format!("the backup of {name} failed: {}", failure.text)))
-    });
-    let checked = items().filter(|(_, item)| item.has_failed_check).find_map(|(name, item)| {
-        Some((None, format!("the last backup of {name} cannot be restored: {}", item.warning.as_ref()?)))
-    });
-    failed.or(checked).or_else(|| {
-        let (name, item) = items().find(|(_, item)| item.is_overdue)?;
-        let text = match item.last {
-            Some(last) => {
-                let (date, time, _) = skep_units::date::split(last.at.0.into());
-                format!("the last backup of {name} is from {date} {time} UTC")
-            }
-            None => format!("there is no backup of {name} yet"),
-        };
-        Some((item.overdue_at, text))
-    })
 }

@@ -54,6 +54,7 @@ pub mod schedule;
 mod slot;
 pub mod stack;
 pub mod standby;
+pub mod status;
 pub mod transfers;
 pub mod underlay;
 pub mod volume;

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use skep_options::standby::{COPIES, MAX_AGE, fails_over, is_wanted, span};
+use skep_options::standby::{MAX_AGE, fails_over, span};
 use skep_state::{ObjectKey, Op, Store, Transaction, VolumeChanges};
 use skep_types::object::{Node, NodeState, Service, SlotKey, Task, TaskState, VolumeHome};
 use skep_types::spec::{Availability, ServiceSpec};
@@ -29,8 +29,8 @@ use crate::volume::{self, Ties, User, is_returning};
 use crate::{needs_no_update, slot};
 pub use ends::add_ends;
 pub use manual::{for_nodes, may_keep, set_manual};
-pub(crate) use sharing::{Fitness, fitness, other_users};
-use sharing::{passed_on, shared};
+use sharing::passed_on;
+pub(crate) use sharing::{Fitness, fitness, other_users, shared};
 pub use step::{PrimaryState, StandbyFacts, StandbyVerdict, judge_standby};
 
 /// Time after which a standby that is down is replaced. A reboot takes less, and a new standby needs all files.
@@ -298,7 +298,7 @@ fn choose(store: &Store, service: &Service, slot: u64, primary: NodeId) -> Optio
 }
 
 /// True if the files of a standby's primary are being copied to another node, which does not use them yet.
-fn is_moving(store: &Store, standby: &Standby) -> bool {
+pub(crate) fn is_moving(store: &Store, standby: &Standby) -> bool {
     standby.volumes.iter().any(|name| in_progress(store, name).is_some_and(|(_, state)| state.from == standby.primary))
 }
 
@@ -551,44 +551,4 @@ pub fn advance(
     }
     transaction.ops.push(Op::PutService(Box::new(next)));
     Some(transaction)
-}
-
-/// Returns the reason why a task of the service would not survive the loss of its node, for alerts. A first copy that is still being made
-/// is no problem.
-pub(crate) fn problem(store: &Store, service: &Service) -> Option<(Option<Time>, String)> {
-    if !is_wanted(service) {
-        return None;
-    }
-    let text = slots(store, service).into_iter().find_map(|slot| {
-        let own = service.standbys.iter().find(|standby| standby.slot == slot);
-        let Some(standby) = own.or_else(|| shared(store, service, slot)) else {
-            let task = desired_task(store, service, slot).filter(|task| task.status.state == TaskState::Running)?;
-            // The settings of the swarm also apply before it has a second node for the service.
-            let is_possible = || store.nodes().any(|node| Some(node.id) != task.node && may_keep(service, node));
-            let is_expected = service.given(COPIES).is_none() || is_possible();
-            return is_expected.then(|| format!("{} has no standby: no other node can run it and take its files", task.name()));
-        };
-        let node = name(store, standby.node);
-        match &standby.error {
-            Some(error) => Some(format!("the standby on {node} is not up to date: {error}")),
-            None if let Some(age) = standby.late => Some(format!("the copy on {node} is late: it is over {} old", span(age))),
-            None if standby.step == StandbyStep::Outdated && standby.version > 1 => {
-                Some(format!("the standby on {node} is not up to date"))
-            }
-            None if standby.step == StandbyStep::Current && !standby.is_manual && !is_moving(store, standby) => {
-                // A node that is down has its own alert, and one that a user has closed needs none.
-                let is_open =
-                    |host: &&Arc<Node>| host.state != NodeState::Down && host.spec.availability == Availability::Active;
-                let host = store.node(standby.node).filter(is_open)?;
-                let lacks = lasting_refusal(store, service, host).join(", ");
-                if !lacks.is_empty() {
-                    return Some(format!("the standby on {node} cannot run the task: {lacks}"));
-                }
-                let users = volume::tied(store, standby.volumes.iter().cloned()).users;
-                lack_of_room(store, &users, host).map(|lack| format!("after a failover, {lack}"))
-            }
-            None => None,
-        }
-    })?;
-    Some((None, text))
 }

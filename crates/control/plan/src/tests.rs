@@ -32,6 +32,7 @@ mod restore;
 mod runs;
 mod services;
 mod standby;
+mod status;
 mod updates;
 mod volumes;
 

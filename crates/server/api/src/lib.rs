@@ -49,6 +49,7 @@ pub use server::listen::{ListenError, Listener, serve};
 pub use server::scope::{serve_container, serve_network};
 pub use server::tls::ServerTls;
 use skep_engine_api::{BuildKit, Builds, Containers, Events, Execs, Host, Images, Networks, VolumeData, Volumes};
+pub use skep_explain::data::DataStatus;
 use skep_types::NodeId;
 use skep_types::container::Event;
 use skep_types::control::{
@@ -112,6 +113,8 @@ pub trait SwarmBackend: ObjectSource {
     async fn call(&self, request: ControlRequest) -> ApiResult<ControlResponse>;
     /// Simulates alternative changes and returns the effect of each on the tasks. Nothing is written.
     async fn forecast(&self, alternatives: Vec<ForecastRequest>) -> ApiResult<Vec<Vec<TaskForecast>>>;
+    /// Returns whether the data of the swarm are safe.
+    async fn data_status(&self) -> ApiResult<DataStatus>;
     /// Returns the versions of a stack. `older` are changes from before the managers recorded any.
     async fn stack_versions(&self, name: &str, older: Vec<StackChange>) -> ApiResult<Stack>;
     /// Plans the way to the goal of a stack. Nothing is written. With `simulates`, the plan has the effects on tasks.

@@ -86,6 +86,7 @@ pub fn router(app: ApiState) -> Router {
         .route("/swarm/unlock", post(membership::unlock))
         .route("/swarm/unlockkey", get(membership::unlock_key))
         .route("/skep/v1/swarm/status", get(skep::status))
+        .route("/skep/v1/swarm/data", get(swarm_volumes::data))
         .route("/skep/v1/swarm/failures", get(failures::failures))
         .route("/skep/v1/swarm/images", get(swarm_images::list))
         .route("/skep/v1/swarm/backup", get(skep::backup))

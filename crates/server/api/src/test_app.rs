@@ -313,6 +313,7 @@ implement!(SwarmBackend {
     fn plan_stack(&str, &StackGoal, bool) -> ApiResult<StackPlan>;
     fn adopt_directory(&skep_types::stack_plan::PlannedDirectory) -> ApiResult<()>;
     fn recover(&skep_types::recovery::RecoveryRequest) -> ApiResult<skep_types::recovery::RecoveryPlan>;
+    fn data_status() -> ApiResult<crate::DataStatus>;
     fn recovery_status() -> ApiResult<skep_types::recovery::RecoveryStatus>;
     fn version_images() -> Vec<String>;
     fn needed_volumes() -> ApiResult<std::collections::BTreeMap<String, Option<String>>>;

@@ -12,6 +12,7 @@ pub mod access;
 pub mod alerts;
 pub mod backups;
 pub mod build;
+pub mod data;
 pub mod deploy;
 pub mod entry;
 pub mod forecast;

@@ -122,6 +122,10 @@ impl SwarmBackend for SwarmHost {
         not_offered()
     }
 
+    async fn data_status(&self) -> Result<skep_api::DataStatus> {
+        not_offered()
+    }
+
     async fn stack_versions(&self, _: &str, _: Vec<StackChange>) -> Result<Stack> {
         not_offered()
     }

@@ -676,10 +676,10 @@ function summarize(service, tasks, now) {
 		};
 	}
 	if (job && !hasTasks) out.target = 0;
-	out.kind = condition$1(out, job);
+	out.kind = condition(out, job);
 	return out;
 }
-function condition$1(s, job) {
+function condition(s, job) {
 	if (s.running >= s.target && !s.update?.paused && s.until === 1e400) return s.target === 0 ? "off" : job ? "done" : "running";
 	if (s.failed || s.update?.paused) return "failed";
 	return s.waiting > 0 ? "waiting" : "starting";
@@ -1920,39 +1920,47 @@ function HostLink({ address, plain }) {
 }
 // src/volumes/model.ts
 var volumeTitle = (volume) => volume.Directory?.replace(/^.{12,}((\/[^/]+){2})$/, "…$1") ?? volume.Name;
-var MISSING_STANDBY = {
-	kind: "waiting",
-	text: "is missing"
+var KINDS$1 = {
+	unneeded: "off",
+	safe: "running",
+	"at-risk": "waiting",
+	failed: "failed",
+	lost: "lost"
 };
 var PREVIEW = {
 	kind: "off",
 	text: "a preview has no backups"
 };
+var problemState = (problem) => ({
+	kind: KINDS$1[problem.Verdict],
+	text: problem.Text
+});
 function backupState(backup, now) {
 	if (!backup) return {
 		kind: "waiting",
 		text: "none"
 	};
-	const age = backup.Last && `${duration(now - seconds(backup.Last.Time))} ago`;
-	if (backup.Failure) return {
-		kind: "failed",
-		text: `failed, ${age ? `the last good one was ${age}` : "there is none yet"}`
+	const age = backup.Time && `${duration(now - seconds(backup.Time))} ago`;
+	if (!backup.IsScheduled) return {
+		kind: "off",
+		text: `${age}, ended`
 	};
-	if (backup.IsOverdue) return {
-		kind: "failed",
-		text: `overdue, ${age ? `the last one was ${age}` : "there is none yet"}`
+	if (!backup.Problem) return {
+		kind: "running",
+		text: backup.IsUnchanged ? `${age}, unchanged since` : `${age}`
 	};
-	if (!age) return {
-		kind: "waiting",
-		text: backup.StartedAt ? "the first one is running" : "none yet"
-	};
-	if (backup.Warning) return {
-		kind: "waiting",
-		text: `${age}, with a warning`
+	const texts = {
+		"backup-failed": `failed, ${age ? `the last good one was ${age}` : "there is none yet"}`,
+		"backup-unusable": `${age}, but it cannot be restored`,
+		"backup-overdue": `overdue, ${age ? `the last one was ${age}` : "there is none yet"}`,
+		"backup-on-holder": "its target is the node with the files",
+		"backup-unconfirmed": `${age}, but possibly on the node with the files`,
+		"backup-warning": `${age}, with a warning`,
+		"first-backup": backup.IsRunning ? "the first one is running" : "none yet"
 	};
 	return {
-		kind: "running",
-		text: backup.IsUnchanged ? `${age}, unchanged since` : age
+		kind: KINDS$1[backup.Problem.Verdict],
+		text: texts[backup.Problem.Reason] ?? backup.Problem.Text
 	};
 }
 function checkState({ Check }, now) {
@@ -1969,107 +1977,33 @@ function checkState({ Check }, now) {
 		text: `${age} ago: no damage in ${all}`
 	};
 }
-function standbyState(standby, nodes, now) {
-	const node = nodes.get(standby.Node);
-	const on = `on ${node?.Name ?? "a removed node"}`;
-	const closed = node?.Availability === "drain" ? "drained" : node?.Availability === "pause" ? "paused" : "";
-	if (closed && !standby.Error) return {
-		kind: "waiting",
-		text: `${on} cannot take over while that node is ${closed}`
+function standbyState({ NodeID, State, Problem }, node) {
+	if (Problem) return {
+		kind: KINDS$1[Problem.Verdict],
+		text: Problem.Text.replace(/^the (standby|copy) /, "")
 	};
-	if (standby.OlderThan && !standby.Error) return {
-		kind: "failed",
-		text: `${on} is late: its copy is over ${standby.OlderThan} old`
-	};
-	if (standby.State === "current") return standby.Error ? {
-		kind: "failed",
-		text: `${on} is not being updated`
-	} : {
+	return State === "current" ? {
 		kind: "running",
-		text: `${on} is up to date`
-	};
-	if (standby.State === "outdated") return {
-		kind: standby.Error ? "failed" : "waiting",
-		text: `${on} has been out of date for ${duration(now - seconds(standby.Since))}`
-	};
-	return standby.Error ? {
-		kind: "failed",
-		text: `${on} does not take over`
+		text: `on ${node(NodeID)} is up to date`
 	} : {
 		kind: "starting",
-		text: `${on} is taking over`
+		text: `on ${node(NodeID)} is taking over`
 	};
 }
-function recordsOf(services) {
-	const found = new Map();
-	for (const service of services) {
-		const named = (at(service.Spec, "TaskTemplate", "ContainerSpec", "Mounts") ?? []).filter((m) => at(m, "Type") === "volume" && at(m, "Source")).map((m) => text(at(m, "Source")));
-		const saved = label(service, "skep.backup.dump") ? [] : Object.keys(service.Backup?.Volumes ?? {});
-		for (const Name of new Set([...named.filter((name) => saved.length === 0 || !name.includes("{{")), ...saved])) found.set(Name, {
-			Name,
-			NodeID: "",
-			Services: [...found.get(Name)?.Services ?? [], nameOf(service)]
-		});
-	}
-	return [...found.values()];
+function volumesOf(data, records, services, now) {
+	const byName = new Map(records.map((record) => [record.Name, record]));
+	const moves = services.flatMap((s) => s.VolumeMove ?? []).filter((move) => !hasEnded(move));
+	return data.Volumes.map((volume) => ({
+		...byName.get(volume.Name),
+		...volume,
+		kind: KINDS$1[volume.Verdict],
+		text: summary$1(volume, now),
+		move: moves.find((move) => move.Volumes.includes(volume.Name))
+	}));
 }
-function volumesOf(records, services, nodes, now) {
-	const byName = new Map(services.map((s) => [nameOf(s), s]));
-	return records.map((record) => {
-		const users = record.Services.flatMap((name) => byName.get(name) ?? []);
-		const files = users.find((s) => s.Backup?.Volumes[record.Name] && !label(s, "skep.backup.dump"));
-		const dump = files ? void 0 : users.find((s) => s.Backup && label(s, "skep.backup.dump"));
-		const dumps = Object.values(dump?.Backup?.Volumes ?? {});
-		const owner = files ?? dump ?? users.find((s) => s.Backup && Object.keys(s.Backup.Volumes).length === 0);
-		const parts = {
-			backup: files?.Backup?.Volumes[record.Name] ?? dumps.find((one) => backupState(one, now).kind !== "running") ?? dumps[0] ?? (owner && {}),
-			nextBackup: owner?.Backup?.NextRun,
-			schedule: owner && {
-				name: dump ? `${nameOf(dump)}.dump` : record.Name,
-				to: label(owner, "skep.backup.to"),
-				keep: label(owner, "skep.backup.keep")
-			},
-			isDump: !!dump,
-			isPreview: !owner && users.length > 0 && users.every((s) => label(s, "skep.expires")),
-			standby: users.flatMap((s) => s.Standbys ?? []).find((s) => s.Volumes.includes(record.Name)),
-			move: users.map((s) => s.VolumeMove).find((m) => m?.Volumes.includes(record.Name) && !hasEnded(m))
-		};
-		const wantsStandby = users.some((s) => label(s, "skep.volume.copies") === "2" && at(s.Spec, "Mode", "Replicated", "Replicas") !== 0);
-		const copy = parts.standby ? standbyState(parts.standby, nodes, now) : wantsStandby ? MISSING_STANDBY : void 0;
-		return {
-			...record,
-			...parts,
-			...condition(record, parts, copy, nodes, now)
-		};
-	});
-}
-function condition(record, { backup, isPreview }, copy, nodes, now) {
-	if (record.Services.length === 0) return {
-		kind: "off",
-		text: "no service uses it"
-	};
-	const holder = nodes.get(record.NodeID);
-	if (record.NodeID && holder?.State !== "ready") return {
-		kind: "lost",
-		text: holder ? `its node ${holder.Name} is ${holder.State}` : "its node was removed"
-	};
-	if (record.Missing) return {
-		kind: "failed",
-		text: `its files are missing on ${holder?.Name}`
-	};
-	if (isPreview) return PREVIEW;
-	const saved = backupState(backup, now);
-	const states = [{
-		kind: saved.kind,
-		text: backup ? `backup: ${saved.text}` : "no backup"
-	}, ...copy ? [{
-		kind: copy.kind,
-		text: `the standby ${copy.text}`
-	}] : []];
-	return states.find((s) => s.kind === "failed") ?? states.find((s) => s.kind !== "running") ?? {
-		kind: "running",
-		text: ""
-	};
+function summary$1({ Problems: [worst], Backup, Services, IsPreview }, now) {
+	if (worst) return worst.Reason === Backup?.Problem?.Reason ? `backup: ${backupState(Backup, now).text}` : worst.Text;
+	return Services.length === 0 ? "no service uses it" : IsPreview ? PREVIEW.text : "";
 }
 var hasEnded = (move) => move.Step === "done" || move.Step === "cancelled";
 function step(move, node) {
@@ -2093,6 +2027,7 @@ function step(move, node) {
 var MAX_HOSTS = 3;
 var indexes = new WeakMap();
 var useServices = () => usePolled("/services");
+var useData = () => usePolled("/skep/v1/swarm/data");
 var useService = (id) => usePolled(`/services/${id}`, {
 	read: get,
 	pause: 2e3,
@@ -2108,13 +2043,15 @@ function ListedTraits({ id, fallback }) {
 	});
 }
 function Traits({ service, fallback }) {
+	const report = useData().value;
 	if (!service) return a($, { children: fallback });
+	const data = report?.Services.find((one) => one.Name === nameOf(service));
 	const hosts = hostsOf(service);
-	const worst = [Object.values(service.Backup?.Volumes ?? {}).map((backup) => ({
+	const worst = [(data?.Backups ?? []).map((backup) => ({
 		...backupState(backup, now()),
 		of: "backup:"
-	})), (service.Standbys ?? []).map((standby) => ({
-		...standbyState(standby, store.Nodes, now()),
+	})), (data?.Standbys ?? []).map((standby) => ({
+		...standbyState(standby, nodeName),
 		of: "standby"
 	}))].flatMap((all) => all.find((state) => state.kind !== "running") ?? all[0] ?? []);
 	const note = (state) => a("span", {
@@ -2294,19 +2231,15 @@ var hostHref = (r) => href("hosts", ...r.address.split("/"));
 var isOnlyPlain = (r) => r.plain && r.certificate?.valid === false;
 // src/volumes/rows.ts
 function useVolumes() {
-	const version = useStore("Nodes");
-	const services = useServices();
+	const [data, services] = [useData(), useServices()];
 	const records = usePolled(isAdmin() ? "/skep/v1/swarm-volumes" : void 0);
 	return {
-		value: A(() => {
-			const known = isAdmin() ? records.value : services.value && recordsOf(services.value);
-			return known && services.value && volumesOf(known, services.value, store.Nodes, now());
-		}, [
-			services.value,
+		value: A(() => data.value && volumesOf(data.value, records.value ?? [], services.value ?? [], now()), [
+			data.value,
 			records.value,
-			version
+			services.value
 		]),
-		error: records.error ?? services.error ?? ""
+		error: data.error ?? records.error ?? services.error ?? ""
 	};
 }
 var useProtection = () => usePolled("/skep/v1/recovery", {
@@ -2360,19 +2293,18 @@ var DEPLOY_KINDS = {
 	failed: "failed"
 };
 function risks(volumes, services) {
-	const paths = new Set([...services].flatMap((s) => s.HostPaths ?? []));
+	const mounts = new Map(services.flatMap((s) => s.Unrecorded).map((problem) => [problem.Object, problem]));
 	return [...volumes.filter((v) => bad(v.kind)).map((v) => ({
 		kind: v.kind,
 		name: volumeTitle(v),
 		volume: v.Name,
 		text: v.text
-	})), ...[...paths].map((name) => ({
-		kind: "waiting",
-		name,
-		text: "a bind mount, without backup or standby"
+	})), ...[...mounts].map(([name, problem]) => ({
+		...problemState(problem),
+		name
 	}))].sort(bySeverity);
 }
-function applications(store, { hosts = [], volumes = [], stacks = [], services = [] }, now) {
+function applications(store, { hosts = [], volumes = [], data = [], stacks = [], services = [] }, now) {
 	const deploys = new Map(stacks.map((stack) => [stack.Name, stack]));
 	const [byKey, byService] = [new Map(), new Map()];
 	for (const service of store.Services.values()) {
@@ -2408,11 +2340,12 @@ function applications(store, { hosts = [], volumes = [], stacks = [], services =
 		});
 	}
 	const all = [...byKey.values()];
-	for (const application of all) complete(application, store, now);
+	const byName = new Map(data.map((service) => [service.Name, service]));
+	for (const application of all) complete(application, application.services.flatMap((s) => byName.get(s.Name) ?? []), store, now);
 	const rank = (a) => bad(a.kind) ? SEVERITY.indexOf(a.kind) : SEVERITY.length + (a.risks.length > 0 ? 0 : 1);
 	return all.sort((a, b) => rank(a) - rank(b) || Number(b.isStack) - Number(a.isStack) || compare(a.name, b.name));
 }
-function complete(application, store, now) {
+function complete(application, data, store, now) {
 	const kinds = [DEPLOY_KINDS[application.deploys?.Latest?.State ?? ""] ?? "off", ...application.problems.map((problem) => problem.kind)];
 	for (const service of application.services) {
 		const summary = store.summary(service.ID);
@@ -2425,7 +2358,7 @@ function complete(application, store, now) {
 		application.target += summary.target;
 	}
 	application.problems.sort(bySeverity);
-	application.risks = risks(application.volumes, application.services);
+	application.risks = risks(application.volumes, data);
 	kinds.push(...application.hosts.filter((host) => host.obstacle).map((host) => bad(host.kind) ? host.kind : "waiting"));
 	kinds.push(...application.risks.map((risk) => risk.kind).filter((kind) => kind !== "waiting"));
 	application.kind = SEVERITY.find((kind) => kinds.includes(kind)) ?? "off";
@@ -2443,8 +2376,8 @@ function outcome({ State, Restores }) {
 	};
 }
 function safety(volumes, now) {
-	const age = duration(now - Math.min(...volumes.map((v) => v.backup?.IsUnchanged ? now : seconds(v.backup?.Last?.Time))));
-	const standbys = volumes.filter((v) => v.standby).length;
+	const age = duration(now - Math.min(...volumes.map((v) => v.Backup?.IsUnchanged ? now : seconds(v.Backup?.Time ?? void 0))));
+	const standbys = volumes.filter((v) => v.Standby).length;
 	const copies = standbys === 0 ? "no standby" : standbys === volumes.length ? "standby up to date" : `${standbys} with a standby`;
 	return `${count(volumes.length, "volume")}, backed up ${age} ago, ${copies}`;
 }
@@ -2534,14 +2467,14 @@ function Reachable() {
 function Safe() {
 	const { value, error } = useVolumes();
 	const protection = useProtection();
-	const used = (value ?? []).filter((v) => v.Services.length > 0 && !v.isPreview);
-	const found = risks(used, store.Services.values());
+	const used = (value ?? []).filter((v) => v.Services.length > 0 && !v.IsPreview);
+	const found = risks(used, useData().value?.Services ?? []);
 	const volumes = found.filter((risk) => risk.volume).length;
 	const paths = found.length - volumes;
 	const failure = protection.value?.Error;
 	const all = count(used.length, "volume");
-	const parts = [volumes > 0 && `${volumes} of ${all}`, paths > 0 && count(paths, "bind mount")].filter(Boolean);
-	let text = used.length > 0 ? `Yes: ${all} with a current backup` : value?.some((v) => v.isPreview) ? "Only previews have volumes" : "No volume of the swarm is in use";
+	const parts = [volumes > 0 && `${volumes} of ${all}`, paths > 0 && count(paths, "other mount")].filter(Boolean);
+	let text = used.length > 0 ? `Yes: ${all} with a current backup` : value?.some((v) => v.IsPreview) ? "Only previews have volumes" : "No volume of the swarm is in use";
 	if (failure) text = "No: the backup of the stacks has failed";
 	if (found.length > 0) text = `No: ${parts.join(" and ")} ${found.length === 1 ? "needs" : "need"} attention`;
 	const answer = {
@@ -2598,8 +2531,10 @@ function useApplications() {
 		useVolumes(),
 		usePolled("/skep/v1/stacks")
 	];
+	const [services, data] = [useServices().value, useData().value?.Services];
 	const sources = {
-		services: useServices().value,
+		services,
+		data,
 		hosts: hosts.value,
 		volumes: volumes.error ? void 0 : volumes.value,
 		stacks: stacks.error ? void 0 : stacks.value
@@ -2801,7 +2736,7 @@ function Addresses({ application: { hosts, ports } }) {
 	] });
 }
 function Data({ application: { volumes, risks }, now }) {
-	const kept = volumes.filter((v) => !v.isPreview);
+	const kept = volumes.filter((v) => !v.IsPreview);
 	if (risks.length === 0 && kept.length === 0) return a("span", {
 		class: "faint",
 		children: volumes.length > 0 ? PREVIEW.text : "no volumes"
@@ -5131,4 +5066,4 @@ listen();
 followLinks();
 var root = document.getElementById("app");
 if (root) J(a(Page, {}), root);
-export { standbyState as $, mayChange as $t, useFailures as A, confirmAction as At, entryProblems as B, count as Bt, skep as C, F as Cn, problems as Ct, concerns as D, y as Dn, useStore as Dt, __vitePreload as E, s as En, nextFrame as Et, useVolumes as F, copyText as Ft, Traits as G, short as Gt, isError as H, moment as Ht, hostHref as I, Ago as It, useServices as J, call as Jt, nodeName as K, withoutId as Kt, isOnlyPlain as L, useNow as Lt, matches as M, openDialog as Mt, parseFilter as N, toast as Nt, happening as O, $ as On, useThrottled as Ot, useProtection as P, Copy as Pt, hasEnded as Q, isAdmin as Qt, useHosts as R, a as Rt, quote as S, A as Sn, onlyNode as St, shell as T, d as Tn, serviceProblem as Tt, ListedTraits as U, percent as Ut, hostOf as V, duration as Vt, PreviewNote as W, seconds as Wt, backupState as X, lineSocket as Xt, PREVIEW as Y, get as Yt, checkState as Z, stream as Zt, applyAvailability as _, go as _n, refresh as _t, restartService as a, isOfEarlierRun as an, isPaused as at, Preview as b, setParams as bn, Mark as bt, updateImage as c, slotOf as cn, labelUsers as ct, differences as d, wanted as dn, scaleTargets as dt, store as en, step as et, facts as f, now as fn, at as ft, TEXTS as g, withNodeNames as gn, withLabel as gt, networkName as h, shortError as hn, shortImage as ht, removeService as i, ended as in, PAUSE as it, compare as j, first as jt, useApplications as k, Confirm as kt, change as l, taskName as ln, nextRun as lt, NAMES$1 as m, plainError as mn, restarted as mt, Title as n, WORDS as nn, HostLink as nt, rollBack as o, kindOf as on, isWatching as ot, Changes as p, again as pn, image as pt, useService as q, ApiError as qt, canScale as r, bad as rn, MAINTENANCE as rt, scaleService as s, sinceOf as sn, label as st, Facts as t, SEVERITY as tn, volumeTitle as tt, inspect as u, trouble as un, scaleRange as ut, removeNode as v, href as vn, usePolled as vt, openTerminal as w, _ as wn, reachProblem as wt, docker as x, useKeys as xn, FirstService as xt, setAvailability as y, param as yn, Problems as yt, byAddress as z, bytes as zt };
+export { problemState as $, isAdmin as $t, useFailures as A, Confirm as At, entryProblems as B, bytes as Bt, skep as C, A as Cn, onlyNode as Ct, concerns as D, s as Dn, nextFrame as Dt, __vitePreload as E, d as En, serviceProblem as Et, useVolumes as F, Copy as Ft, Traits as G, seconds as Gt, isError as H, duration as Ht, hostHref as I, copyText as It, useServices as J, ApiError as Jt, nodeName as K, short as Kt, isOnlyPlain as L, Ago as Lt, matches as M, first as Mt, parseFilter as N, openDialog as Nt, happening as O, y as On, useStore as Ot, useProtection as P, toast as Pt, hasEnded as Q, stream as Qt, useHosts as R, useNow as Rt, quote as S, useKeys as Sn, FirstService as St, shell as T, _ as Tn, reachProblem as Tt, ListedTraits as U, moment as Ut, hostOf as V, count as Vt, PreviewNote as W, percent as Wt, backupState as X, get as Xt, PREVIEW as Y, call as Yt, checkState as Z, lineSocket as Zt, applyAvailability as _, withNodeNames as _n, withLabel as _t, restartService as a, ended as an, PAUSE as at, Preview as b, param as bn, Problems as bt, updateImage as c, sinceOf as cn, label as ct, differences as d, trouble as dn, scaleRange as dt, mayChange as en, standbyState as et, facts as f, wanted as fn, scaleTargets as ft, TEXTS as g, shortError as gn, shortImage as gt, networkName as h, plainError as hn, restarted as ht, removeService as i, bad as in, MAINTENANCE as it, compare as j, confirmAction as jt, useApplications as k, $ as kn, useThrottled as kt, change as l, slotOf as ln, labelUsers as lt, NAMES$1 as m, again as mn, image as mt, Title as n, SEVERITY as nn, volumeTitle as nt, rollBack as o, isOfEarlierRun as on, isPaused as ot, Changes as p, now as pn, at as pt, useService as q, withoutId as qt, canScale as r, WORDS as rn, HostLink as rt, scaleService as s, kindOf as sn, isWatching as st, Facts as t, store as tn, step as tt, inspect as u, taskName as un, nextRun as ut, removeNode as v, go as vn, refresh as vt, openTerminal as w, F as wn, problems as wt, docker as x, setParams as xn, Mark as xt, setAvailability as y, href as yn, usePolled as yt, byAddress as z, a as zt };

@@ -1,4 +1,4 @@
-import { $ as standbyState, $t as mayChange, A as useFailures, At as confirmAction, B as entryProblems, Bt as count, C as skep, Cn as F, Ct as problems, D as concerns, Dn as y, Dt as useStore, E as __vitePreload, En as s, Et as nextFrame, F as useVolumes, Ft as copyText, G as Traits, Gt as short, H as isError, Ht as moment$1, I as hostHref, It as Ago, J as useServices, Jt as call, K as nodeName, Kt as withoutId, L as isOnlyPlain, Lt as useNow, M as matches, Mt as openDialog, N as parseFilter, Nt as toast, O as happening, On as $, Ot as useThrottled, P as useProtection, Pt as Copy, Q as hasEnded, Qt as isAdmin, R as useHosts, Rt as a, S as quote, Sn as A, St as onlyNode, T as shell, Tn as d, Tt as serviceProblem, U as ListedTraits, Ut as percent, V as hostOf, Vt as duration, W as PreviewNote, Wt as seconds, X as backupState, Xt as lineSocket, Y as PREVIEW, Yt as get, Z as checkState, Zt as stream, _ as applyAvailability, _n as go, _t as refresh, a as restartService, an as isOfEarlierRun, at as isPaused, b as Preview, bn as setParams, bt as Mark, c as updateImage, cn as slotOf, ct as labelUsers, d as differences, dn as wanted, dt as scaleTargets, en as store, et as step$1, f as facts, fn as now, ft as at, g as TEXTS, gn as withNodeNames, gt as withLabel, h as networkName, hn as shortError, ht as shortImage, i as removeService, in as ended, it as PAUSE, j as compare, jt as first, k as useApplications, kt as Confirm, l as change$1, ln as taskName, lt as nextRun, m as NAMES$1, mn as plainError, mt as restarted, n as Title, nn as WORDS$3, nt as HostLink, o as rollBack, on as kindOf$1, ot as isWatching, p as Changes, pn as again, pt as image, q as useService, qt as ApiError, r as canScale, rn as bad, rt as MAINTENANCE, s as scaleService, sn as sinceOf, st as label, t as Facts$1, tn as SEVERITY, tt as volumeTitle, u as inspect, un as trouble, ut as scaleRange, v as removeNode, vn as href, vt as usePolled, w as openTerminal, wn as _, wt as reachProblem, x as docker, xn as useKeys, xt as FirstService, y as setAvailability, yn as param, yt as Problems$1, z as byAddress, zt as bytes } from "./app.js";
+import { $ as problemState, $t as isAdmin, A as useFailures, At as Confirm, B as entryProblems, Bt as bytes, C as skep, Cn as A, Ct as onlyNode, D as concerns, Dn as s, Dt as nextFrame, E as __vitePreload, En as d, Et as serviceProblem, F as useVolumes, Ft as Copy, G as Traits, Gt as seconds, H as isError, Ht as duration, I as hostHref, It as copyText, J as useServices, Jt as ApiError, K as nodeName, Kt as short, L as isOnlyPlain, Lt as Ago, M as matches, Mt as first, N as parseFilter, Nt as openDialog, O as happening, On as y, Ot as useStore, P as useProtection, Pt as toast, Q as hasEnded, Qt as stream, R as useHosts, Rt as useNow, S as quote, Sn as useKeys, St as FirstService, T as shell, Tn as _, Tt as reachProblem, U as ListedTraits, Ut as moment$1, V as hostOf, Vt as count, W as PreviewNote, Wt as percent, X as backupState, Xt as get, Y as PREVIEW, Yt as call, Z as checkState, Zt as lineSocket, _ as applyAvailability, _n as withNodeNames, _t as withLabel, a as restartService, an as ended, at as PAUSE, b as Preview, bn as param, bt as Problems$1, c as updateImage, cn as sinceOf, ct as label, d as differences, dn as trouble, dt as scaleRange, en as mayChange, et as standbyState, f as facts, fn as wanted, ft as scaleTargets, g as TEXTS, gn as shortError, gt as shortImage, h as networkName, hn as plainError, ht as restarted, i as removeService, in as bad, it as MAINTENANCE, j as compare, jt as confirmAction, k as useApplications, kn as $, kt as useThrottled, l as change$1, ln as slotOf, lt as labelUsers, m as NAMES$1, mn as again, mt as image, n as Title, nn as SEVERITY, nt as volumeTitle, o as rollBack, on as isOfEarlierRun, ot as isPaused, p as Changes, pn as now, pt as at, q as useService, qt as withoutId, r as canScale, rn as WORDS$3, rt as HostLink, s as scaleService, sn as kindOf$1, st as isWatching, t as Facts$1, tn as store, tt as step$1, u as inspect, un as taskName, ut as nextRun, v as removeNode, vn as go, vt as refresh, w as openTerminal, wn as F, wt as problems, x as docker, xn as setParams, xt as Mark, y as setAvailability, yn as href, yt as usePolled, z as byAddress, zt as a } from "./app.js";
 // \0rolldown/runtime.js
 var __defProp = Object.defineProperty;
 var __exportAll = (all, flags) => {
@@ -6951,46 +6951,46 @@ function complete(name, work) {
 	const isAnswer = (error) => error instanceof ApiError && error.status !== 0;
 	return again(() => call("POST", backupsPath(name, work), {}), null, isAnswer).finally(refresh);
 }
-function backUp({ Name, schedule, isDump }) {
+function backUp({ Name, Backup: schedule }) {
 	if (!schedule) return;
 	confirmAction({
 		title: `Back up ${Name} now?`,
 		label: "Back up",
 		outlasts: true,
-		command: skep("volume", "backup", schedule.name),
+		command: skep("volume", "backup", schedule.Name),
 		children: a($, { children: [a("p", {
 			class: "d-break",
 			children: [
 				"The backup goes to ",
-				schedule.to,
+				schedule.To,
 				". ",
-				isDump ? "It contains the output of the service's dump command." : "The containers are frozen for the last changes, usually for less than a second."
+				schedule.IsDump ? "It contains the output of the service's dump command." : "The containers are frozen for the last changes, usually for less than a second."
 			]
 		}), a("p", { children: "It is kept for at least a week, and replaces no recent backup." })] }),
 		run: async () => {
-			const { Backups, Hostname } = await complete(schedule.name, "make");
+			const { Backups, Hostname } = await complete(schedule.Name, "make");
 			toast(Backups.map((b) => `${b.Volume} on ${Hostname} is backed up: ${bytes(b.Size)}, of which ${bytes(b.Sent ?? 0)} were sent.`).join(" "));
 		}
 	});
 }
-function checkBackups({ Name, schedule }) {
+function checkBackups({ Name, Backup: schedule }) {
 	if (!schedule) return;
 	confirmAction({
 		title: `Check the backups of ${Name}?`,
 		label: "Check",
 		outlasts: true,
-		command: skep("volume", "backups", "--check", schedule.name),
+		command: skep("volume", "backups", "--check", schedule.Name),
 		children: a("p", {
 			class: "d-break",
 			children: [
 				"A node reads all backups from ",
-				schedule.to,
+				schedule.To,
 				". That can take hours, and some providers charge for it. The check ends if you close this browser tab."
 			]
 		}),
 		run: async () => {
-			const { Backups } = await complete(schedule.name, "check");
-			if (Backups.length === 0) throw new Error(`No backups were found in ${schedule.to}.`);
+			const { Backups } = await complete(schedule.Name, "check");
+			if (Backups.length === 0) throw new Error(`No backups were found in ${schedule.To}.`);
 			const damaged = Backups.filter((b) => b.Damaged || b.Damage);
 			const newest = damaged.at(-1);
 			if (newest) throw new Error(`${damaged.length} of ${count(Backups.length, "backup")} damaged. The backup of ${moment$1(seconds(newest.Time))}: ${newest.Damage}`);
@@ -7326,16 +7326,16 @@ function Question({ chosen }) {
 // src/volumes/screen.tsx
 var holder = (v) => v.NodeID ? nodeName(v.NodeID) : "";
 var canMove = (v) => v.Services.length > 0 && !v.move;
-var canRestore = (v) => !!v.backup && !v.isDump && !v.move;
-var canBackUp = (v) => !!v.schedule && !v.move;
+var canRestore = (v) => !!v.Backup?.IsScheduled && !v.Backup.IsDump && !v.move;
+var canBackUp = (v) => !!v.Backup?.IsScheduled && !v.move;
 var stateWord = (v) => v.text || "backed up";
 var Words = ({ state }) => a("span", {
 	class: state.kind === "running" ? void 0 : state.kind,
 	title: state.text,
 	children: state.text
 });
-var Saved = ({ volume: v }) => v.Services.length > 0 ? a($, { children: [v.isDump && "dump: ", a(Words, { state: v.isPreview ? PREVIEW : backupState(v.backup, now()) })] }) : null;
-var Standby = ({ volume: v }) => v.standby ? a(Words, { state: standbyState(v.standby, store.Nodes, now()) }) : a("span", {
+var Saved = ({ volume: v }) => v.Backup || v.Services.length > 0 ? a($, { children: [v.Backup?.IsDump && "dump: ", a(Words, { state: v.IsPreview ? PREVIEW : backupState(v.Backup, now()) })] }) : null;
+var Standby = ({ volume: v }) => v.Standby ? a(Words, { state: standbyState(v.Standby, nodeName) }) : a("span", {
 	class: "faint",
 	children: "none"
 });
@@ -7391,7 +7391,7 @@ var COLUMNS = [
 		title: "Last verified backup",
 		width: "minmax(10rem, 3fr)",
 		cell: (v) => a(Saved, { volume: v }),
-		sort: (v) => seconds(v.backup?.Last?.Time)
+		sort: (v) => seconds(v.Backup?.Time ?? void 0)
 	},
 	{
 		id: "standby",
@@ -7479,7 +7479,7 @@ function VolumeScreen({ name }) {
 			children: "All volumes"
 		}) })]
 	});
-	const { backup, standby, nextBackup } = volume;
+	const backup = volume.Backup;
 	const home = volume.Copies?.find((copy) => copy.IsDirectory)?.NodeID;
 	return a($, { children: [
 		a(Stale, { error }),
@@ -7501,7 +7501,7 @@ function VolumeScreen({ name }) {
 					}),
 					a("button", {
 						type: "button",
-						disabled: !volume.schedule,
+						disabled: !backup?.IsScheduled,
 						onClick: () => checkBackups(volume),
 						children: "Check…"
 					}),
@@ -7535,11 +7535,11 @@ function VolumeScreen({ name }) {
 					["Volume", volume.Directory && name],
 					["Node", holder(volume)],
 					["Used by", a(Users, { volume })],
-					["Last verified backup", volume.Services.length > 0 && a($, { children: [a(Saved, { volume }), backup?.Last && backup.StartedAt && "; one is being made"] })],
-					["Last full check", backup?.Last && a(Words, { state: checkState(backup, now()) })],
-					["Target", volume.schedule?.to],
-					["Size of the backup", backup?.Last && bytes(backup.Last.Size)],
-					["Next backup", nextBackup && `in ${duration(seconds(nextBackup) - now())}`],
+					["Last verified backup", (backup || volume.Services.length > 0) && a($, { children: [a(Saved, { volume }), backup?.Time && backup.IsRunning && "; one is being made"] })],
+					["Last full check", backup?.Time && backup.IsScheduled && a(Words, { state: checkState(backup, now()) })],
+					["Target", backup?.To],
+					["Size of the backup", backup?.Time && bytes(backup.Size)],
+					["Next backup", backup?.Next && `in ${duration(seconds(backup.Next) - now())}`],
 					["Standby", a(Standby, { volume })],
 					["Other copies", volume.Copies?.map((copy) => nodeName(copy.NodeID)).join(", ")]
 				] }),
@@ -7555,35 +7555,28 @@ function VolumeScreen({ name }) {
 						" gets them when the volume moves back."
 					]
 				}),
-				backup?.Failure && a("p", {
-					class: "error",
+				volume.Problems.map((p) => a("p", {
+					class: problemState(p).kind === "waiting" ? "waiting" : "error",
+					children: [p.Text, p.Remedy && a($, { children: [". Next step: ", a("code", { children: p.Remedy })] })]
+				}, p.Reason)),
+				backup && !backup.IsScheduled && a("p", {
+					class: "soft",
 					children: [
-						"The backup of ",
-						moment$1(seconds(backup.Failure.Time)),
-						" failed: ",
-						backup.Failure.Error
+						"Its backups have ended. To restore the last one, run ",
+						a("code", { children: ["skep volume restore ", name] }),
+						"."
 					]
 				}),
-				backup?.Warning && a("p", {
-					class: "waiting",
-					children: ["Warning of the last backup: ", backup.Warning]
-				}),
-				standby?.Error && a("p", {
-					class: "error",
-					children: ["Standby: ", standby.Error]
-				}),
-				volume.isDump && a("p", {
+				backup?.IsDump && a("p", {
 					class: "soft",
 					children: "The backups contain the output of a command instead of the files, so the page cannot restore them."
 				}),
-				!backup && !volume.isPreview && volume.Services.length > 0 && a("p", {
+				!backup?.IsScheduled && !volume.IsPreview && volume.Services.length > 0 && a("p", {
 					class: "soft",
 					children: [
-						"For scheduled backups, run ",
-						a("code", { children: "skep protect --to TARGET" }),
-						". If the swarm is protected, ",
+						"If the swarm is protected, ",
 						a("code", { children: ["skep why ", volume.Services[0]] }),
-						" names the cause."
+						" names the cause of missing backups."
 					]
 				})
 			]

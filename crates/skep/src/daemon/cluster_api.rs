@@ -238,6 +238,10 @@ impl skep_api::SwarmBackend for ClusterApi {
         self.node.forecast(alternatives).await
     }
 
+    async fn data_status(&self) -> ApiResult<skep_api::DataStatus> {
+        self.node.data_status().await
+    }
+
     async fn stack_versions(&self, name: &str, older: Vec<StackChange>) -> ApiResult<Stack> {
         self.node.stack_versions(name, older).await
     }

@@ -229,7 +229,9 @@ pub(super) async fn answer(shared: &Shared, request: &BackupRequest) -> Result<C
             }
             let id = id.unwrap_or_else(|| MoveId(shared.clock.new_id()));
             let report = read(shared, request, &job, id, Some(reading)).await?;
-            if let (Reading::Check, RestoreSource::Scheduled(service)) = (reading, &job.source) {
+            if let RestoreSource::Scheduled(service) = &job.source
+                && (matches!(reading, Reading::Check) || shows_loss(&store, *service, reading, &report, shared.clock.now()))
+            {
                 note_check(shared, *service, &request.volume, job.node.id, &report).await;
             }
             if let (Reading::ToVolume, Some(backup)) = (reading, report.backups.first()) {
@@ -243,6 +245,16 @@ pub(super) async fn answer(shared: &Shared, request: &BackupRequest) -> Result<C
             Ok(job.answer(&store, id, report))
         }
     }
+}
+
+/// True if a list has found no backups, which proves as much as a check.
+fn shows_loss(store: &Store, service: ServiceId, reading: &Reading, report: &VolumeReport, now: Time) -> bool {
+    /// Time for a list. One that has begun before the end of the first backup rightly finds none.
+    const LISTING: std::time::Duration = std::time::Duration::from_secs(5);
+    matches!(reading, Reading::List)
+        && report.listed.is_empty()
+        && report.reason != Some(Reason::OtherVolume)
+        && store.service(service).is_some_and(|service| now.since(service.meta.updated_at) > LISTING)
 }
 
 /// Stores the result of a check, so that `skep why` does not call a damaged backup good. The user gets the report in any case.

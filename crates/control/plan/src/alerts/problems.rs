@@ -13,7 +13,7 @@ use skep_types::{NodeId, ServiceId, Time};
 use skep_units::text::brief;
 
 use super::MAX_TEXT;
-use crate::{backups, standby};
+use crate::status::{backup_alert, standby_alert};
 
 /// Time for which a task may wait for a node, or for its start after a failure. Shorter waits are normal, and are not even stored.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -231,11 +231,11 @@ fn service_problem(
         return Some((Severity::Failure, found));
     }
     if (is_active || service.is_asleep())
-        && let Some(found) = standby::problem(store, service)
+        && let Some(found) = standby_alert(store, service)
     {
         return Some((Severity::Standby, found));
     }
-    if is_active && let Some(found) = backups::problem(store, service) {
+    if is_active && let Some(found) = backup_alert(store, service) {
         return Some((Severity::Backup, found));
     }
     let label = store.options(service.id).errors().next().map(|error| format!("a label has no effect: {error}"));

@@ -13,6 +13,7 @@ use skep_types::spec::{Availability, Labels, Mount, MountKind, Role, ServiceMode
 use skep_types::{NodeId, TaskId};
 
 use super::*;
+use crate::status::backup_alert as problem;
 
 const MINUTE: i64 = 60;
 const HOUR: i64 = 60 * MINUTE;

@@ -18,7 +18,7 @@ use crate::volume::{self, User};
 const MAX_FAILOVERS: usize = 32;
 
 /// Returns the standby that another service or slot keeps for the volumes of a slot. Two of them would grant leases for the same files.
-pub(super) fn shared<'a>(store: &'a Store, service: &'a Service, slot: u64) -> Option<&'a Standby> {
+pub(crate) fn shared<'a>(store: &'a Store, service: &'a Service, slot: u64) -> Option<&'a Standby> {
     let names = volume::names(store, service, slot);
     let ties = volume::tied(store, names.iter().cloned());
     let holder = |name: &String| store.volume(name).map(|record| record.holder);

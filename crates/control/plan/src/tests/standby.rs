@@ -13,7 +13,8 @@ use skep_types::stamp::{NodeVolume, Stamp, VolumeFiles};
 use skep_types::standby::{CopyAge, Standby, StandbyReport, StandbyStep, StepRequest};
 
 use super::*;
-use crate::standby::{StandbyReports, add_ends, advance, is_calm, orders, problem};
+use crate::standby::{StandbyReports, add_ends, advance, is_calm, orders};
+use crate::status::standby_alert as problem;
 
 fn with_standby(spec: &mut ServiceSpec, volume: &str) {
     spec.task.container.mounts = vec![Mount { source: volume.into(), target: "/data".into(), ..Mount::default() }];
@@ -164,7 +165,7 @@ fn forecast_of_a_drain_names_the_missing_standby_of_a_stopped_service() {
 #[test]
 fn standby_without_room_for_the_task_is_a_problem() {
     let mut w = Testbed::protected_with(2, |spec| spec.task.resources.reserve_memory = 1 << 20);
-    let problem = |w: &Testbed| crate::standby::problem(&w.store, w.store.service(S).unwrap()).map(|(_, text)| text);
+    let problem = |w: &Testbed| crate::status::standby_alert(&w.store, w.store.service(S).unwrap()).map(|(_, text)| text);
     assert_eq!(problem(&w), None);
     w.node(w.standby().node.0, |n| n.description.memory = 1);
     assert!(problem(&w).unwrap().contains("cannot run the task: needs 1"), "{:?}", problem(&w));

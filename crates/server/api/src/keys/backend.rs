@@ -35,7 +35,7 @@ use tokio::sync::mpsc;
 use super::earlier;
 use super::rules::{self, Checked, Rules, Stage, Tables, stack_of};
 use crate::swarm::cluster::unexpected;
-use crate::{ApiResult, ObjectSource, PageLink, SwarmBackend};
+use crate::{ApiResult, DataStatus, ObjectSource, PageLink, SwarmBackend};
 
 fn denied(text: String) -> ControlError {
     ControlError::new(Code::PermissionDenied, text)
@@ -490,6 +490,14 @@ impl SwarmBackend for KeyBackend {
 
     async fn forecast(&self, _: Vec<ForecastRequest>) -> ApiResult<Vec<Vec<TaskForecast>>> {
         not_for_keys()
+    }
+
+    async fn data_status(&self) -> ApiResult<DataStatus> {
+        let own: BTreeSet<ServiceId> = self.own_services().await?.iter().map(|service| service.id).collect();
+        let mut status = self.swarm.data_status().await?;
+        status.services.retain(|id, _| own.contains(id));
+        status.volumes.retain(|volume| !volume.users.is_empty() && volume.users.is_subset(&own));
+        Ok(status)
     }
 
     async fn adopt_directory(&self, _: &PlannedDirectory) -> ApiResult<()> {

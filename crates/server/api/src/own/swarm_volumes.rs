@@ -8,17 +8,18 @@ use axum::extract::{Path, State};
 use axum::response::IntoResponse;
 use serde_json::{Value, json};
 use skep_options::volume::is_required;
+use skep_own_api::data::DataReport;
 use skep_own_api::volumes::{SwarmVolume, VolumeCopy};
 use skep_types::control::{ControlRequest, ControlResponse, NodeView};
 use skep_types::object::Service;
 use skep_types::stamp::{Admission, NodeVolumes};
 use skep_types::volume_record::{Remedy, VolumeRecord};
 
-use crate::ApiState;
 use crate::error::Handled;
 use crate::swarm::cluster::unexpected;
 use crate::swarm::slots::FilledSlots;
 use crate::swarm::{nodes, services};
+use crate::{ApiState, body};
 
 /// Lists the managers' records of volumes: which node has the files of each.
 ///
@@ -70,6 +71,14 @@ pub(crate) async fn list(State(app): State<ApiState>) -> Handled {
         }
     };
     Ok(Json(records.into_iter().map(shown).collect::<Vec<_>>()).into_response())
+}
+
+/// Reports whether the data of the swarm are safe: the verdict of the managers for each volume, and the reasons.
+///
+/// - Response: [`DataReport`]
+pub(crate) async fn data(State(app): State<ApiState>) -> Handled {
+    let status = app.cluster.data_status().await?;
+    body::computed(move || -> DataReport { skep_explain::data::report(&status) }).await
 }
 
 /// Returns the nodes with files of a volume. This is its holder, or without a record all nodes that have reported files under

@@ -68,6 +68,7 @@ const CALLS: &[(Method, &str, ViewerContent)] = &[
     (Method::GET, "/configs", Hidden),
     (Method::GET, "/configs/{id}", Hidden),
     (Method::GET, "/skep/v1/swarm/status", Unchanged),
+    (Method::GET, "/skep/v1/swarm/data", Hidden),
     (Method::GET, "/skep/v1/swarm/failures", Unchanged),
     // Rows for lists, which have no settings of containers.
     (Method::GET, "/skep/v1/watch/all", Unchanged),

@@ -42,7 +42,7 @@ function inspect({ world, match }) {
   const Spec = own?.now ?? spec(world, s);
   return {
     ID: s.ID, Version: { Index: s.Version }, CreatedAt: new Date(s.Created * 1000).toISOString(), UpdatedAt: new Date(s.Updated * 1000).toISOString(),
-    Spec, ...fields(world, Spec), ...(s.CanRollBack ? { PreviousSpec: own?.before ?? spec(world, s, older(s.Image), ["FEATURE_CART=1"]) } : {}),
+    Spec, ...fields(Spec), ...(s.CanRollBack ? { PreviousSpec: own?.before ?? spec(world, s, older(s.Image), ["FEATURE_CART=1"]) } : {}),
   };
 }
 

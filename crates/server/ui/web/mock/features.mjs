@@ -32,15 +32,8 @@ export function mounts(name) {
 }
 
 /** The fields that Skep adds to a service. */
-export function fields(world, spec) {
+export function fields(spec) {
   switch (spec.Name) {
-    case "shop_db":
-      return {
-        Backup: { NextRun: at(13 * HOUR), Volumes: { shop_pgdata: { Last: world.lastBackup ?? BACKUPS.at(-1), Check: world.check } } },
-        Standbys: world.hasNoStandby ? [] : [{ Volumes: ["shop_pgdata"], Node: nodeId(world, "m2"), State: "current", Since: at(-90 * HOUR) }],
-      };
-    case "blog_db":
-      return { Backup: { Volumes: { blog_data: { Last: { Time: at(-59 * HOUR), Size: 3e8 }, Failure: { Time: at(-11 * HOUR), Error: `the bucket is full ${MARKUP}` } } } } };
     case "old_import":
       return { Scale: { Asleep: true } };
     case "shop_images":
@@ -86,6 +79,24 @@ export function firstVolumes(world) {
 
 function records({ world }) {
   return world.volumes;
+}
+
+function data({ world }) {
+  const problem = (Reason, Verdict, Text) => ({ Object: "", Reason, Verdict, Text, Remedy: "" });
+  const scheduled = (Name, { Time, Size }, more) => ({ Name, To: BACKUP["skep.backup.to"], IsScheduled: true, Time, Size, ...more });
+  const backups = {
+    shop_pgdata: scheduled("shop_pgdata", world.lastBackup ?? BACKUPS.at(-1), { Next: at(13 * HOUR), Check: world.check }),
+    blog_data: scheduled("blog_data", { Time: at(-59 * HOUR), Size: 3e8 }, { Problem: problem("backup-failed", "failed", `the backup of blog_data failed: the bucket is full ${MARKUP}`) }),
+  };
+  const volume = ({ Name, NodeID, Services }) => {
+    const [Backup = null, holder, IsPreview] = [backups[Name], world.tables.Nodes.get(NodeID), Services[0] === "ci_server"];
+    const away = holder?.State === "down" && problem("holder-away", "lost", `its node ${holder.Name} is down`);
+    const Problems = [away, Backup ? Backup.Problem : !IsPreview && problem("no-backup", "at-risk", "no backup")].filter(Boolean);
+    const Standby = Name === "shop_pgdata" && !world.hasNoStandby ? { NodeID: nodeId(world, "m2"), State: "current" } : null;
+    return { Name, NodeID, Services, Verdict: Problems[0]?.Verdict ?? (IsPreview ? "unneeded" : "safe"), Problems, IsPreview, Backup, Standby };
+  };
+  const Volumes = world.volumes.map(volume);
+  return { Volumes, Services: Volumes.map((v) => ({ Name: v.Services[0], Backups: v.Backup ? [v.Backup] : [], Standbys: v.Standby ? [v.Standby] : [], Unrecorded: [] })) };
 }
 
 function failures({ world }) {
@@ -142,6 +153,7 @@ export const routes = [
   ["GET", /^\/skep\/v1\/entry$/, forAdmins(entry)],
   ["POST", /^\/skep\/v1\/entry\/renew$/, ({ world, body }) => void world.requests.push({ renew: body.Hosts })],
   ["GET", /^\/skep\/v1\/swarm-volumes$/, forAdmins(records)],
+  ["GET", /^\/skep\/v1\/swarm\/data$/, data],
   ["GET", /^\/skep\/v1\/swarm\/failures$/, failures],
   ["POST", /^\/skep\/v1\/swarm-backups\/([^/]+)\/(list|choose|restore|make|check)$/, backups],
   ["GET", /^\/skep\/v1\/entry\/logs$/, forAdmins(requests)],

@@ -84,23 +84,27 @@ test("applications that need attention come first, and services without a stack 
   const s = new Store();
   const Services = [["a_web", "a"], ["b_web", "b"], ["c_db", "c"], ["d_db", "d"], ["a"]].map(([Name, Stack]) => ({ ID: Name, Name, Stack, Replicas: 1 }));
   Object.assign(Services[0], { Ports: ["8080:80/tcp", "53:53/udp", "81/tcp"] });
-  Object.assign(Services[2], { HostPaths: ["/srv/db"] });
+  const data = [{ Name: "c_db", Unrecorded: [{ Object: "/srv/db", Verdict: "at-risk" }] }];
   s.load({ Index: 1, Swarm: { State: "active" }, Services, Tasks: Services.map(({ ID }) => task("t1", { ID, Service: ID })) });
-  const sources = { stacks: [{ Name: "b", Latest: { State: "failed" } }], volumes: [{ Name: "pg", Services: ["d_db"], kind: "failed", text: "backup: failed" }] };
+  const sources = { data, stacks: [{ Name: "b", Latest: { State: "failed" } }], volumes: [{ Name: "pg", Services: ["d_db"], kind: "failed", text: "backup: failed" }] };
   const lines = applications(s, sources, 200).map((a) => [a.name, a.isStack, a.kind, ...a.ports, ...a.risks.map((r) => r.name)].join(" "));
   assert.deepEqual(lines, ["b true failed", "d true failed pg", "c true running /srv/db", "a true running 8080 53/udp", "a false running"]);
 });
 
 test("a missing standby and autoscaling without readings need attention", async () => {
   const { standbyState, volumesOf } = await load("volumes/model.ts");
-  const state = (copies, Replicas) => {
-    const Spec = { Name: "db", Labels: { "skep.volume.copies": copies }, Mode: { Replicated: { Replicas } } };
-    const db = { Spec, Backup: { Volumes: { pg: { Last: { Time: "1970-01-01T00:00:00Z" } } } } };
-    return volumesOf([{ Name: "pg", NodeID: "", Services: ["db"] }], [db], new Map(), 200)[0].text;
+  const state = (Verdict, Problems, Backup, Services = ["db"]) => {
+    const [volume] = volumesOf({ Volumes: [{ Name: "pg", Services, Verdict, Problems, Backup }] }, [], [], 200);
+    return `${volume.kind} ${volume.text}`;
   };
-  assert.deepEqual([state("2", 1), state("2", 0), state("1", 1)], ["the standby is missing", "", ""]);
-  const on = (Availability) => standbyState({ Node: "n", State: "current" }, new Map([["n", { Name: "m2", Availability }]]), 200).text;
-  assert.deepEqual([on("active"), on("drain")], ["on m2 is up to date", "on m2 cannot take over while that node is drained"]);
+  const saved = { IsScheduled: true, Time: "1970-01-01T00:00:20Z" };
+  const lost = { Reason: "backup-unusable", Verdict: "failed" };
+  assert.equal(state("at-risk", [{ Reason: "no-standby", Text: "the standby is missing" }], saved), "waiting the standby is missing");
+  assert.equal(state("failed", [lost], { ...saved, Problem: lost }), "failed backup: 3 min ago, but it cannot be restored");
+  assert.deepEqual([state("safe", [], saved), state("unneeded", [], saved, [])], ["running ", "off no service uses it"]);
+  const on = (Problem) => standbyState({ NodeID: "n", State: "current", Problem }, () => "m2").text;
+  const drained = { Verdict: "at-risk", Text: "the standby on m2 cannot take over while that node is drained" };
+  assert.deepEqual([on(null), on(drained)], ["on m2 is up to date", "on m2 cannot take over while that node is drained"]);
 
   const s = new Store();
   s.load({ Index: 1, Swarm: { State: "active" }, Services: [{ ID: "web", Name: "web", Replicas: 1 }], Tasks: [task("t1", { Service: "web" })] });

@@ -9,8 +9,8 @@ import { closed, enter, refused } from "./swarm.mjs";
 
 const LINK = process.env.SKEP_LINK;
 const skip = !LINK && "needs a real swarm: run `cargo xtask test -p skep-e2e page`";
-/** Two volumes have no backups. A backup of the third can fail while the volume moves. */
-const UNSAFE = /No: [23] of 3 volumes need attention/;
+/** Two volumes have no backups. Those of the third are in a directory, which may be on its own node. */
+const UNSAFE = /No: 3 of 3 volumes need attention/;
 
 after(quit);
 

@@ -87,7 +87,7 @@ fn late_copy_is_reported_with_an_age_that_it_has_exceeded() {
     for (age, late) in [(70, None), (80, Some(75)), (149, Some(75)), (151, Some(150)), (301, Some(300)), (3, None)] {
         swarm.report_copy(age, |_| {});
         assert_eq!((swarm.standby().late, swarm.standby().error.is_some()), (late.map(Duration::from_secs), age > 300));
-        assert_eq!(standby::problem(&swarm.0.store, swarm.0.store.service(S).unwrap()).is_some(), late.is_some());
+        assert_eq!(crate::status::standby_alert(&swarm.0.store, swarm.0.store.service(S).unwrap()).is_some(), late.is_some());
     }
     swarm.report_copy(3, |report| report.error = Some(format!("read {}: too many directories", "a/".repeat(400))));
     assert!(swarm.standby().error.unwrap().ends_with(": too many directories"));

@@ -35,7 +35,7 @@ fn standby_has_room_for_all_users_or_is_a_problem() {
         let others: Vec<u128> = (1..=3).filter(|id| *id != home).collect();
         swarm.change_node(others[small], |n| n.description.memory = 3 << 20);
         assert_eq!(swarm.protect(), others[large]);
-        let problem = |swarm: &Swarm| crate::standby::problem(&swarm.0.store, swarm.0.store.service(S).unwrap());
+        let problem = |swarm: &Swarm| crate::status::standby_alert(&swarm.0.store, swarm.0.store.service(S).unwrap());
         assert_eq!(problem(&swarm), None);
         swarm.change_node(others[large], |n| n.description.memory = 3 << 20);
         assert!(problem(&swarm).unwrap().1.starts_with("after a failover, "));

@@ -22,8 +22,6 @@ export interface Service {
   Secrets?: string[];
   Configs?: string[];
   CanRollBack?: boolean;
-  /** Bind mounts with data. They are no volumes, so they have neither backups nor standbys. */
-  HostPaths?: string[];
 }
 
 export interface Task {

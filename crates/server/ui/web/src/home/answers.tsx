@@ -8,6 +8,7 @@ import { SEVERITY, type Kind } from "../core/summary.ts";
 import { href } from "../core/url.ts";
 import { hostHref, useHosts } from "../hosts/rows.ts";
 import { Mark } from "../parts/mark.tsx";
+import { useData } from "../service/traits.tsx";
 import { useProtection, useVolumes } from "../volumes/rows.ts";
 import { risks } from "./model.ts";
 
@@ -70,14 +71,14 @@ function Reachable() {
 function Safe() {
   const { value, error } = useVolumes();
   const protection = useProtection();
-  const used = (value ?? []).filter((v) => v.Services.length > 0 && !v.isPreview);
-  const found = risks(used, store.Services.values());
+  const used = (value ?? []).filter((v) => v.Services.length > 0 && !v.IsPreview);
+  const found = risks(used, useData().value?.Services ?? []);
   const volumes = found.filter((risk) => risk.volume).length;
   const paths = found.length - volumes;
   const failure = protection.value?.Error;
   const all = count(used.length, "volume");
-  const parts = [volumes > 0 && `${volumes} of ${all}`, paths > 0 && count(paths, "bind mount")].filter(Boolean);
-  let text = used.length > 0 ? `Yes: ${all} with a current backup` : value?.some((v) => v.isPreview) ? "Only previews have volumes" : "No volume of the swarm is in use";
+  const parts = [volumes > 0 && `${volumes} of ${all}`, paths > 0 && count(paths, "other mount")].filter(Boolean);
+  let text = used.length > 0 ? `Yes: ${all} with a current backup` : value?.some((v) => v.IsPreview) ? "Only previews have volumes" : "No volume of the swarm is in use";
   if (failure) text = "No: the backup of the stacks has failed";
   if (found.length > 0) text = `No: ${parts.join(" and ")} ${found.length === 1 ? "needs" : "need"} attention`;
   const answer: Answer = {

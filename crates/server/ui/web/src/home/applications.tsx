@@ -10,7 +10,7 @@ import { hostHref, isOnlyPlain, useHosts } from "../hosts/rows.ts";
 import { Ago, useNow } from "../parts/ago.tsx";
 import { Mark } from "../parts/mark.tsx";
 import { ProblemLines } from "../parts/problems.tsx";
-import { PreviewNote, useServices } from "../service/traits.tsx";
+import { PreviewNote, useData, useServices } from "../service/traits.tsx";
 import { PREVIEW } from "../volumes/model.ts";
 import { useVolumes } from "../volumes/rows.ts";
 import { applications, outcome, safety, type Application, type ListedStack } from "./model.ts";
@@ -25,9 +25,9 @@ export function useApplications() {
   const version = useStore("Services", "Tasks");
   const now = useNow();
   const [hosts, volumes, stacks] = [useHosts(), useVolumes(), usePolled<ListedStack[]>("/skep/v1/stacks")];
-  const services = useServices().value;
+  const [services, data] = [useServices().value, useData().value?.Services];
   // An earlier good answer must not hide that the present one is unknown.
-  const sources = { services, hosts: hosts.value, volumes: volumes.error ? undefined : volumes.value, stacks: stacks.error ? undefined : stacks.value };
+  const sources = { services, data, hosts: hosts.value, volumes: volumes.error ? undefined : volumes.value, stacks: stacks.error ? undefined : stacks.value };
   const all = useThrottled(() => applications(store, sources, now), version, [...Object.values(sources), Math.floor(now)]);
   return { all, now, hasData: !!sources.volumes, error: stacks.error || volumes.error || hosts.error };
 }
@@ -106,7 +106,7 @@ function Addresses({ application: { hosts, ports } }: { application: Application
 }
 
 function Data({ application: { volumes, risks }, now }: { application: Application; now: number }) {
-  const kept = volumes.filter((v) => !v.isPreview);
+  const kept = volumes.filter((v) => !v.IsPreview);
   if (risks.length === 0 && kept.length === 0) return <span class="faint">{volumes.length > 0 ? PREVIEW.text : "no volumes"}</span>;
   if (risks.length === 0) return <><a class="running" href={href("volumes")}>safe</a><p class="faint">{safety(kept, now)}</p></>;
   return (

@@ -7,7 +7,7 @@ import type { Store } from "../core/store.ts";
 import { bad, SEVERITY, type Kind } from "../core/summary.ts";
 import type { HostRow } from "../hosts/rows.ts";
 import type { FullService } from "../service/full.ts";
-import { volumeTitle, type State, type Volume } from "../volumes/model.ts";
+import { problemState, volumeTitle, type ServiceData, type State, type Volume } from "../volumes/model.ts";
 
 /** A deploy without its services. */
 export interface Version {
@@ -28,7 +28,7 @@ export interface ListedStack {
   Errors: string[];
 }
 
-/** Data that need attention. `volume` is absent for a path of a host. */
+/** Data that need attention. `volume` is absent for a mount without a record. */
 export interface Risk extends State {
   name: string;
   volume?: string;
@@ -54,6 +54,7 @@ export interface Application {
 export interface Sources {
   hosts?: readonly HostRow[] | undefined;
   volumes?: readonly Volume[] | undefined;
+  data?: readonly ServiceData[] | undefined;
   stacks?: readonly ListedStack[] | undefined;
   services?: readonly FullService[] | undefined;
 }
@@ -64,17 +65,17 @@ const BLIND = 60;
 const bySeverity = (a: { kind: Kind }, b: { kind: Kind }) => SEVERITY.indexOf(a.kind) - SEVERITY.indexOf(b.kind);
 const DEPLOY_KINDS: Record<string, Kind> = { running: "starting", reverting: "failed", failed: "failed" };
 
-/** The volumes that need attention, and the paths of hosts that are no volumes. The most serious ones come first. */
-export function risks(volumes: readonly Volume[], services: Iterable<Service>): Risk[] {
-  const paths = new Set([...services].flatMap((s) => s.HostPaths ?? []));
+/** The volumes that need attention, and the mounts without a record. The most serious ones come first. */
+export function risks(volumes: readonly Volume[], services: readonly ServiceData[]): Risk[] {
+  const mounts = new Map(services.flatMap((s) => s.Unrecorded).map((problem) => [problem.Object, problem]));
   return [
     ...volumes.filter((v) => bad(v.kind)).map((v): Risk => ({ kind: v.kind, name: volumeTitle(v), volume: v.Name, text: v.text })),
-    ...[...paths].map((name): Risk => ({ kind: "waiting", name, text: "a bind mount, without backup or standby" })),
+    ...[...mounts].map(([name, problem]): Risk => ({ ...problemState(problem), name })),
   ].sort(bySeverity);
 }
 
 /** All applications. Those that need attention come first, then the stacks. */
-export function applications(store: Store, { hosts = [], volumes = [], stacks = [], services = [] }: Sources, now: number): Application[] {
+export function applications(store: Store, { hosts = [], volumes = [], data = [], stacks = [], services = [] }: Sources, now: number): Application[] {
   const deploys = new Map(stacks.map((stack) => [stack.Name, stack]));
   const [byKey, byService] = [new Map<string, Application>(), new Map<string, Application>()];
   for (const service of store.Services.values()) {
@@ -97,12 +98,13 @@ export function applications(store: Store, { hosts = [], volumes = [], stacks = 
     byService.get(service.Name)?.problems.push({ kind: "waiting", subject: { service }, text });
   }
   const all = [...byKey.values()];
-  for (const application of all) complete(application, store, now);
+  const byName = new Map(data.map((service) => [service.Name, service]));
+  for (const application of all) complete(application, application.services.flatMap((s) => byName.get(s.Name) ?? []), store, now);
   const rank = (a: Application) => (bad(a.kind) ? SEVERITY.indexOf(a.kind) : SEVERITY.length + (a.risks.length > 0 ? 0 : 1));
   return all.sort((a, b) => rank(a) - rank(b) || Number(b.isStack) - Number(a.isStack) || compare(a.name, b.name));
 }
 
-function complete(application: Application, store: Store, now: number): void {
+function complete(application: Application, data: readonly ServiceData[], store: Store, now: number): void {
   const kinds: Kind[] = [DEPLOY_KINDS[application.deploys?.Latest?.State ?? ""] ?? "off", ...application.problems.map((problem) => problem.kind)];
   for (const service of application.services) {
     const summary = store.summary(service.ID);
@@ -116,7 +118,7 @@ function complete(application: Application, store: Store, now: number): void {
     application.target += summary.target;
   }
   application.problems.sort(bySeverity);
-  application.risks = risks(application.volumes, application.services);
+  application.risks = risks(application.volumes, data);
   kinds.push(...application.hosts.filter((host) => host.obstacle).map((host) => (bad(host.kind) ? host.kind : "waiting")));
   // A missing backup is a choice, which the column of the data shows. A failed one is a fault.
   kinds.push(...application.risks.map((risk) => risk.kind).filter((kind) => kind !== "waiting"));
@@ -132,8 +134,8 @@ export function outcome({ State, Restores }: Version): State {
 
 /** Describes volumes that need no attention. The oldest backup decides how much a restore would lose. */
 export function safety(volumes: readonly Volume[], now: number): string {
-  const age = duration(now - Math.min(...volumes.map((v) => (v.backup?.IsUnchanged ? now : seconds(v.backup?.Last?.Time)))));
-  const standbys = volumes.filter((v) => v.standby).length;
+  const age = duration(now - Math.min(...volumes.map((v) => (v.Backup?.IsUnchanged ? now : seconds(v.Backup?.Time ?? undefined)))));
+  const standbys = volumes.filter((v) => v.Standby).length;
   const copies = standbys === 0 ? "no standby" : standbys === volumes.length ? "standby up to date" : `${standbys} with a standby`;
   return `${count(volumes.length, "volume")}, backed up ${age} ago, ${copies}`;
 }

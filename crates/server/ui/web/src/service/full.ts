@@ -12,27 +12,6 @@ export interface Run {
   EndedAt?: string;
 }
 
-export interface Backup {
-  IsOverdue?: boolean;
-  IsUnchanged?: boolean;
-  StartedAt?: string;
-  Last?: { Time: string; Size: number };
-  Failure?: { Time: string; Error: string };
-  Warning?: string;
-  /** The latest check that has read all backups. */
-  Check?: { Time: string; Backups: number; Damaged: number };
-}
-
-export interface Standby {
-  Volumes: string[];
-  Node: string;
-  State: string;
-  Since: string;
-  Error?: string | null;
-  /** An age that a late copy has exceeded. */
-  OlderThan?: string | null;
-}
-
 /** A move or a restore. `Service` and `Sent` are only in the responses of `/skep/v1/volumes/NAME/move`. */
 export interface Move {
   ID: string;
@@ -58,10 +37,8 @@ export interface Scale {
 export interface FullService extends Inspected {
   Schedule?: { Runs?: Run[]; NextRun?: string; StuckSince?: string };
   Scale?: Scale;
-  Backup?: { Volumes: Record<string, Backup>; NextRun?: string };
   /** The reasons why the settings of the swarm give it no standby, or no backups. */
   Protection?: { NoStandby: string | null; NoBackups: string | null };
-  Standbys?: Standby[];
   VolumeMove?: Move;
 }
 

@@ -6,8 +6,8 @@ import type { Service } from "../core/rows.ts";
 import { store } from "../core/store.ts";
 import { href } from "../core/url.ts";
 import { HostLink } from "../hosts/link.tsx";
-import { backupState, standbyState } from "../volumes/model.ts";
-import { ending, hostsOf, isWatching, scaleRange, traits, type FullService } from "./full.ts";
+import { backupState, standbyState, type DataReport } from "../volumes/model.ts";
+import { ending, hostsOf, isWatching, nameOf, scaleRange, traits, type FullService } from "./full.ts";
 
 /** More host names do not fit in a line. */
 const MAX_HOSTS = 3;
@@ -15,6 +15,7 @@ const MAX_HOSTS = 3;
 const indexes = new WeakMap<FullService[], Map<string, FullService>>();
 
 export const useServices = (): Polled<FullService[]> => usePolled("/services");
+export const useData = (): Polled<DataReport> => usePolled("/skep/v1/swarm/data");
 export const useService = (id: string): FullService | undefined => usePolled<FullService>(`/services/${id}`, { read: get, pause: 2_000, isSmall: true }).value;
 export const nodeName = (id: string): string => store.Nodes.get(id)?.Name ?? "a removed node";
 
@@ -26,10 +27,12 @@ export function ListedTraits({ id, fallback }: { id: string; fallback?: string |
 }
 
 export function Traits({ service, fallback }: { service: FullService | undefined; fallback?: string | undefined }) {
+  const report = useData().value;
   if (!service) return <>{fallback}</>;
+  const data = report?.Services.find((one) => one.Name === nameOf(service));
   const hosts = hostsOf(service);
-  const backups = Object.values(service.Backup?.Volumes ?? {}).map((backup) => ({ ...backupState(backup, now()), of: "backup:" }));
-  const standbys = (service.Standbys ?? []).map((standby) => ({ ...standbyState(standby, store.Nodes, now()), of: "standby" }));
+  const backups = (data?.Backups ?? []).map((backup) => ({ ...backupState(backup, now()), of: "backup:" }));
+  const standbys = (data?.Standbys ?? []).map((standby) => ({ ...standbyState(standby, nodeName), of: "standby" }));
   const worst = [backups, standbys].flatMap((all) => all.find((state) => state.kind !== "running") ?? all[0] ?? []);
   const note = (state: (typeof worst)[number]) => <span class={state.kind === "running" ? undefined : state.kind}>{state.of} {state.text.replace(" is up to date", "")}</span>;
   // A list may have no room for the last ones.

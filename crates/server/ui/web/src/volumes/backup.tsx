@@ -36,37 +36,37 @@ function complete(name: string, work: "make" | "check"): Promise<Answer> {
   return again(() => call<Answer>("POST", backupsPath(name, work), {}), null, isAnswer).finally(refresh);
 }
 
-export function backUp({ Name, schedule, isDump }: Volume): void {
+export function backUp({ Name, Backup: schedule }: Volume): void {
   if (!schedule) return;
   confirmAction({
     title: `Back up ${Name} now?`,
     label: "Back up",
     outlasts: true,
-    command: skep("volume", "backup", schedule.name),
+    command: skep("volume", "backup", schedule.Name),
     children: (
       <>
-        <p class="d-break">The backup goes to {schedule.to}. {isDump ? "It contains the output of the service's dump command." : "The containers are frozen for the last changes, usually for less than a second."}</p>
+        <p class="d-break">The backup goes to {schedule.To}. {schedule.IsDump ? "It contains the output of the service's dump command." : "The containers are frozen for the last changes, usually for less than a second."}</p>
         <p>It is kept for at least a week, and replaces no recent backup.</p>
       </>
     ),
     run: async () => {
-      const { Backups, Hostname } = await complete(schedule.name, "make");
+      const { Backups, Hostname } = await complete(schedule.Name, "make");
       toast(Backups.map((b) => `${b.Volume} on ${Hostname} is backed up: ${bytes(b.Size)}, of which ${bytes(b.Sent ?? 0)} were sent.`).join(" "));
     },
   });
 }
 
-export function checkBackups({ Name, schedule }: Volume): void {
+export function checkBackups({ Name, Backup: schedule }: Volume): void {
   if (!schedule) return;
   confirmAction({
     title: `Check the backups of ${Name}?`,
     label: "Check",
     outlasts: true,
-    command: skep("volume", "backups", "--check", schedule.name),
-    children: <p class="d-break">A node reads all backups from {schedule.to}. That can take hours, and some providers charge for it. The check ends if you close this browser tab.</p>,
+    command: skep("volume", "backups", "--check", schedule.Name),
+    children: <p class="d-break">A node reads all backups from {schedule.To}. That can take hours, and some providers charge for it. The check ends if you close this browser tab.</p>,
     run: async () => {
-      const { Backups } = await complete(schedule.name, "check");
-      if (Backups.length === 0) throw new Error(`No backups were found in ${schedule.to}.`);
+      const { Backups } = await complete(schedule.Name, "check");
+      if (Backups.length === 0) throw new Error(`No backups were found in ${schedule.To}.`);
       const damaged = Backups.filter((b) => b.Damaged || b.Damage);
       const newest = damaged.at(-1);
       if (newest) throw new Error(`${damaged.length} of ${count(Backups.length, "backup")} damaged. The backup of ${moment(seconds(newest.Time))}: ${newest.Damage}`);

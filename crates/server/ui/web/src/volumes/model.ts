@@ -1,14 +1,12 @@
-// Volumes of the swarm: the managers' records, joined with the backups, standbys and moves of their services. Pure functions.
-import { at, text } from "../actions/spec.ts";
+// Volumes of the swarm: the managers' verdicts in words, joined with their records and moves. Pure functions.
 import { bytes, count, duration, seconds } from "../core/format.ts";
-import type { Node } from "../core/rows.ts";
 import type { Kind } from "../core/summary.ts";
-import { label, nameOf, type Backup, type FullService, type Move, type Standby } from "../service/full.ts";
+import type { FullService, Move } from "../service/full.ts";
 
 /** Row of `GET /skep/v1/swarm-volumes`. */
 export interface VolumeRecord {
   Name: string;
-  /** The holder. Empty for viewers. */
+  /** The holder. */
   NodeID: string;
   Services: string[];
   Copies?: { NodeID: string; IsDirectory?: boolean }[];
@@ -36,31 +34,82 @@ export interface State {
   text: string;
 }
 
-export interface Volume extends VolumeRecord, State {
-  backup: Backup | undefined;
-  nextBackup: string | undefined;
-  /** Name of the scheduled backups in their target, the target, and the numbers to keep. */
-  schedule: { name: string; to: string; keep: string } | undefined;
-  /** True if the backups contain the output of a command instead of the files. */
-  isDump: boolean;
-  /** True if only previews use it. Their volumes are deleted with them, so they need no backups. */
-  isPreview: boolean;
-  standby: Standby | undefined;
+const KINDS = { unneeded: "off", safe: "running", "at-risk": "waiting", failed: "failed", lost: "lost" } as const satisfies Record<string, Kind>;
+
+/** This and the following types are parts of the response of `GET /skep/v1/swarm/data`. */
+export interface DataProblem {
+  Object: string;
+  Reason: string;
+  Verdict: keyof typeof KINDS;
+  Text: string;
+  Remedy: string;
+}
+
+export interface Backup {
+  Name: string;
+  To: string;
+  IsDump: boolean;
+  IsScheduled: boolean;
+  Time: string | null;
+  Size: number;
+  IsUnchanged: boolean;
+  IsRunning: boolean;
+  Next: string | null;
+  Check: { Time: string; Backups: number; Damaged: number } | null;
+  Problem: DataProblem | null;
+}
+
+export interface Standby {
+  NodeID: string;
+  State: string;
+  Problem: DataProblem | null;
+}
+
+interface VolumeData extends VolumeRecord {
+  Verdict: keyof typeof KINDS;
+  Problems: DataProblem[];
+  IsPreview: boolean;
+  Backup: Backup | null;
+  Standby: Standby | null;
+}
+
+export interface ServiceData {
+  Name: string;
+  Backups: Backup[];
+  Standbys: Standby[];
+  Unrecorded: DataProblem[];
+}
+
+export interface DataReport {
+  Volumes: VolumeData[];
+  Services: ServiceData[];
+}
+
+export interface Volume extends VolumeData, State {
   /** Only until it has ended. */
   move: Move | undefined;
 }
 
-const MISSING_STANDBY: State = { kind: "waiting", text: "is missing" };
 export const PREVIEW: State = { kind: "off", text: "a preview has no backups" };
 
-export function backupState(backup: Backup | undefined, now: number): State {
+export const problemState = (problem: DataProblem): State => ({ kind: KINDS[problem.Verdict], text: problem.Text });
+
+/** Short words for a column. The screen of a volume has the whole text of each problem. */
+export function backupState(backup: Backup | null, now: number): State {
   if (!backup) return { kind: "waiting", text: "none" };
-  const age = backup.Last && `${duration(now - seconds(backup.Last.Time))} ago`;
-  if (backup.Failure) return { kind: "failed", text: `failed, ${age ? `the last good one was ${age}` : "there is none yet"}` };
-  if (backup.IsOverdue) return { kind: "failed", text: `overdue, ${age ? `the last one was ${age}` : "there is none yet"}` };
-  if (!age) return { kind: "waiting", text: backup.StartedAt ? "the first one is running" : "none yet" };
-  if (backup.Warning) return { kind: "waiting", text: `${age}, with a warning` };
-  return { kind: "running", text: backup.IsUnchanged ? `${age}, unchanged since` : age };
+  const age = backup.Time && `${duration(now - seconds(backup.Time))} ago`;
+  if (!backup.IsScheduled) return { kind: "off", text: `${age}, ended` };
+  if (!backup.Problem) return { kind: "running", text: backup.IsUnchanged ? `${age}, unchanged since` : `${age}` };
+  const texts: Record<string, string> = {
+    "backup-failed": `failed, ${age ? `the last good one was ${age}` : "there is none yet"}`,
+    "backup-unusable": `${age}, but it cannot be restored`,
+    "backup-overdue": `overdue, ${age ? `the last one was ${age}` : "there is none yet"}`,
+    "backup-on-holder": "its target is the node with the files",
+    "backup-unconfirmed": `${age}, but possibly on the node with the files`,
+    "backup-warning": `${age}, with a warning`,
+    "first-backup": backup.IsRunning ? "the first one is running" : "none yet",
+  };
+  return { kind: KINDS[backup.Problem.Verdict], text: texts[backup.Problem.Reason] ?? backup.Problem.Text };
 }
 
 /** The result of the latest check that has read all backups. */
@@ -70,66 +119,23 @@ export function checkState({ Check }: Backup, now: number): State {
   return Check.Damaged > 0 ? { kind: "failed", text: `${age} ago: ${Check.Damaged} of ${all} damaged` } : { kind: "running", text: `${age} ago: no damage in ${all}` };
 }
 
-export function standbyState(standby: Standby, nodes: ReadonlyMap<string, Node>, now: number): State {
-  const node = nodes.get(standby.Node);
-  const on = `on ${node?.Name ?? "a removed node"}`;
-  const closed = node?.Availability === "drain" ? "drained" : node?.Availability === "pause" ? "paused" : "";
-  if (closed && !standby.Error) return { kind: "waiting", text: `${on} cannot take over while that node is ${closed}` };
-  if (standby.OlderThan && !standby.Error) return { kind: "failed", text: `${on} is late: its copy is over ${standby.OlderThan} old` };
-  if (standby.State === "current") return standby.Error ? { kind: "failed", text: `${on} is not being updated` } : { kind: "running", text: `${on} is up to date` };
-  if (standby.State === "outdated") return { kind: standby.Error ? "failed" : "waiting", text: `${on} has been out of date for ${duration(now - seconds(standby.Since))}` };
-  return standby.Error ? { kind: "failed", text: `${on} does not take over` } : { kind: "starting", text: `${on} is taking over` };
+export function standbyState({ NodeID, State, Problem }: Standby, node: (id: string) => string): State {
+  if (Problem) return { kind: KINDS[Problem.Verdict], text: Problem.Text.replace(/^the (standby|copy) /, "") };
+  return State === "current" ? { kind: "running", text: `on ${node(NodeID)} is up to date` } : { kind: "starting", text: `on ${node(NodeID)} is taking over` };
 }
 
-/** Returns records for viewers, to whom the managers refuse theirs. They have the volumes that the services name, and no holder. */
-export function recordsOf(services: readonly FullService[]): VolumeRecord[] {
-  const found = new Map<string, VolumeRecord>();
-  for (const service of services) {
-    const mounts = (at(service.Spec, "TaskTemplate", "ContainerSpec", "Mounts") ?? []) as unknown[];
-    const named = mounts.filter((m) => at(m, "Type") === "volume" && at(m, "Source")).map((m) => text(at(m, "Source")));
-    // The backups know the names that placeholders stand for.
-    const saved = label(service, "skep.backup.dump") ? [] : Object.keys(service.Backup?.Volumes ?? {});
-    for (const Name of new Set([...named.filter((name) => saved.length === 0 || !name.includes("{{")), ...saved])) {
-      found.set(Name, { Name, NodeID: "", Services: [...(found.get(Name)?.Services ?? []), nameOf(service)] });
-    }
-  }
-  return [...found.values()];
+/** `records` are empty for viewers, to whom the managers refuse them. */
+export function volumesOf(data: DataReport, records: readonly VolumeRecord[], services: readonly FullService[], now: number): Volume[] {
+  const byName = new Map(records.map((record) => [record.Name, record]));
+  const moves = services.flatMap((s) => s.VolumeMove ?? []).filter((move) => !hasEnded(move));
+  return data.Volumes.map((volume) => ({
+    ...byName.get(volume.Name), ...volume, kind: KINDS[volume.Verdict], text: summary(volume, now), move: moves.find((move) => move.Volumes.includes(volume.Name)),
+  }));
 }
 
-export function volumesOf(records: readonly VolumeRecord[], services: readonly FullService[], nodes: ReadonlyMap<string, Node>, now: number): Volume[] {
-  const byName = new Map(services.map((s) => [nameOf(s), s]));
-  return records.map((record) => {
-    const users = record.Services.flatMap((name) => byName.get(name) ?? []);
-    const files = users.find((s) => s.Backup?.Volumes[record.Name] && !label(s, "skep.backup.dump"));
-    const dump = files ? undefined : users.find((s) => s.Backup && label(s, "skep.backup.dump"));
-    const dumps = Object.values(dump?.Backup?.Volumes ?? {});
-    // The backups of a service name its volumes only when the first one is due.
-    const owner = files ?? dump ?? users.find((s) => s.Backup && Object.keys(s.Backup.Volumes).length === 0);
-    const parts = {
-      backup: files?.Backup?.Volumes[record.Name] ?? dumps.find((one) => backupState(one, now).kind !== "running") ?? dumps[0] ?? (owner && {}),
-      nextBackup: owner?.Backup?.NextRun,
-      schedule: owner && { name: dump ? `${nameOf(dump)}.dump` : record.Name, to: label(owner, "skep.backup.to"), keep: label(owner, "skep.backup.keep") },
-      isDump: !!dump,
-      isPreview: !owner && users.length > 0 && users.every((s) => label(s, "skep.expires")),
-      standby: users.flatMap((s) => s.Standbys ?? []).find((s) => s.Volumes.includes(record.Name)),
-      move: users.map((s) => s.VolumeMove).find((m) => m?.Volumes.includes(record.Name) && !hasEnded(m)),
-    };
-    const wantsStandby = users.some((s) => label(s, "skep.volume.copies") === "2" && at(s.Spec, "Mode", "Replicated", "Replicas") !== 0);
-    const copy = parts.standby ? standbyState(parts.standby, nodes, now) : wantsStandby ? MISSING_STANDBY : undefined;
-    return { ...record, ...parts, ...condition(record, parts, copy, nodes, now) };
-  });
-}
-
-/** The most serious problem of a volume. A standby is no backup: it also copies mistakes. */
-function condition(record: VolumeRecord, { backup, isPreview }: Pick<Volume, "backup" | "isPreview">, copy: State | undefined, nodes: ReadonlyMap<string, Node>, now: number): State {
-  if (record.Services.length === 0) return { kind: "off", text: "no service uses it" };
-  const holder = nodes.get(record.NodeID);
-  if (record.NodeID && holder?.State !== "ready") return { kind: "lost", text: holder ? `its node ${holder.Name} is ${holder.State}` : "its node was removed" };
-  if (record.Missing) return { kind: "failed", text: `its files are missing on ${holder?.Name}` };
-  if (isPreview) return PREVIEW;
-  const saved = backupState(backup, now);
-  const states = [{ kind: saved.kind, text: backup ? `backup: ${saved.text}` : "no backup" }, ...(copy ? [{ kind: copy.kind, text: `the standby ${copy.text}` }] : [])];
-  return states.find((s) => s.kind === "failed") ?? states.find((s) => s.kind !== "running") ?? { kind: "running", text: "" };
+function summary({ Problems: [worst], Backup, Services, IsPreview }: VolumeData, now: number): string {
+  if (worst) return worst.Reason === Backup?.Problem?.Reason ? `backup: ${backupState(Backup, now).text}` : worst.Text;
+  return Services.length === 0 ? "no service uses it" : IsPreview ? PREVIEW.text : "";
 }
 
 export const hasEnded = (move: Move) => move.Step === "done" || move.Step === "cancelled";

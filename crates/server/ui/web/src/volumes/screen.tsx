@@ -2,7 +2,7 @@
 import { useMemo } from "preact/hooks";
 import { now } from "../core/clock.ts";
 import { useStore } from "../core/draw.ts";
-import { bytes, duration, moment, seconds } from "../core/format.ts";
+import { bytes, duration, seconds } from "../core/format.ts";
 import { isAdmin, mayChange } from "../core/session.ts";
 import { store } from "../core/store.ts";
 import { bad, SEVERITY } from "../core/summary.ts";
@@ -15,7 +15,7 @@ import { Facts, Title } from "../parts/title.tsx";
 import { nodeName } from "../service/traits.tsx";
 import { backUp, checkBackups } from "./backup.tsx";
 import { Progress } from "./follow.tsx";
-import { backupState, checkState, PREVIEW, standbyState, step, volumeTitle, type State, type Volume } from "./model.ts";
+import { backupState, checkState, PREVIEW, problemState, standbyState, step, volumeTitle, type State, type Volume } from "./model.ts";
 import { moveVolume } from "./move.tsx";
 import { ProtectionNotice } from "./protect.tsx";
 import { restoreVolume } from "./restore.tsx";
@@ -23,13 +23,13 @@ import { useVolumes } from "./rows.ts";
 
 const holder = (v: Volume) => (v.NodeID ? nodeName(v.NodeID) : "");
 const canMove = (v: Volume) => v.Services.length > 0 && !v.move;
-const canRestore = (v: Volume) => !!v.backup && !v.isDump && !v.move;
-const canBackUp = (v: Volume) => !!v.schedule && !v.move;
+const canRestore = (v: Volume) => !!v.Backup?.IsScheduled && !v.Backup.IsDump && !v.move;
+const canBackUp = (v: Volume) => !!v.Backup?.IsScheduled && !v.move;
 const stateWord = (v: Volume) => v.text || "backed up";
 
 const Words = ({ state }: { state: State }) => <span class={state.kind === "running" ? undefined : state.kind} title={state.text}>{state.text}</span>;
-const Saved = ({ volume: v }: { volume: Volume }) => (v.Services.length > 0 ? <>{v.isDump && "dump: "}<Words state={v.isPreview ? PREVIEW : backupState(v.backup, now())} /></> : null);
-const Standby = ({ volume: v }: { volume: Volume }) => (v.standby ? <Words state={standbyState(v.standby, store.Nodes, now())} /> : <span class="faint">none</span>);
+const Saved = ({ volume: v }: { volume: Volume }) => (v.Backup || v.Services.length > 0 ? <>{v.Backup?.IsDump && "dump: "}<Words state={v.IsPreview ? PREVIEW : backupState(v.Backup, now())} /></> : null);
+const Standby = ({ volume: v }: { volume: Volume }) => (v.Standby ? <Words state={standbyState(v.Standby, nodeName)} /> : <span class="faint">none</span>);
 const Users = ({ volume: v }: { volume: Volume }) => (
   v.Services.length > 0 ? <>{v.Services.map((name, i) => <span key={name}>{i > 0 && ", "}<a href={href("services", name)}>{name}</a></span>)}</> : <span class="faint">no service</span>
 );
@@ -40,7 +40,7 @@ const COLUMNS: Column<Volume>[] = [
   { id: "name", title: "Name", width: "minmax(9rem, 3fr)", cell: (v) => <b title={v.Directory}>{volumeTitle(v)}</b>, sort: volumeTitle },
   { id: "node", title: "Node", width: "minmax(7rem, 1.5fr)", cell: (v) => <Holder volume={v} />, sort: holder },
   { id: "services", title: "Used by", width: "minmax(8rem, 1.5fr)", drop: 1, cell: (v) => <Users volume={v} />, sort: (v) => v.Services.join() },
-  { id: "backup", title: "Last verified backup", width: "minmax(10rem, 3fr)", cell: (v) => <Saved volume={v} />, sort: (v) => seconds(v.backup?.Last?.Time) },
+  { id: "backup", title: "Last verified backup", width: "minmax(10rem, 3fr)", cell: (v) => <Saved volume={v} />, sort: (v) => seconds(v.Backup?.Time ?? undefined) },
   { id: "standby", title: "Standby", width: "minmax(10rem, 3fr)", drop: 2, cell: (v) => <Standby volume={v} /> },
 ];
 
@@ -75,7 +75,7 @@ export function VolumeScreen({ name }: { name: string }) {
   if (!value) return <Pending error={error} />;
   const volume = value.find((v) => v.Name === name);
   if (!volume) return <div class="empty"><h1>There is no volume {name}</h1><p><a href={href("volumes")}>All volumes</a></p></div>;
-  const { backup, standby, nextBackup } = volume;
+  const backup = volume.Backup;
   const home = volume.Copies?.find((copy) => copy.IsDirectory)?.NodeID;
   return (
     <>
@@ -84,7 +84,7 @@ export function VolumeScreen({ name }: { name: string }) {
         {isAdmin() && (
           <fieldset class="buttons d-below" disabled={!mayChange()} aria-label="Actions">
             <button type="button" disabled={!canBackUp(volume)} onClick={() => backUp(volume)}>Back up…</button>
-            <button type="button" disabled={!volume.schedule} onClick={() => checkBackups(volume)}>Check…</button>
+            <button type="button" disabled={!backup?.IsScheduled} onClick={() => checkBackups(volume)}>Check…</button>
             <button type="button" disabled={!canRestore(volume)} onClick={() => restoreVolume(volume)}>Restore…</button>
             <button type="button" disabled={!canMove(volume)} onClick={() => moveVolume(volume)}>Move…</button>
             {home && <button type="button" disabled={!canMove(volume) || store.Nodes.get(home)?.State !== "ready" || store.Nodes.get(home)?.Availability !== "active"} onClick={() => moveVolume(volume, home)}>Move back…</button>}
@@ -99,21 +99,20 @@ export function VolumeScreen({ name }: { name: string }) {
             ["Volume", volume.Directory && name],
             ["Node", holder(volume)],
             ["Used by", <Users volume={volume} />],
-            ["Last verified backup", volume.Services.length > 0 && <><Saved volume={volume} />{backup?.Last && backup.StartedAt && "; one is being made"}</>],
-            ["Last full check", backup?.Last && <Words state={checkState(backup, now())} />],
-            ["Target", volume.schedule?.to],
-            ["Size of the backup", backup?.Last && bytes(backup.Last.Size)],
-            ["Next backup", nextBackup && `in ${duration(seconds(nextBackup) - now())}`],
+            ["Last verified backup", (backup || volume.Services.length > 0) && <><Saved volume={volume} />{backup?.Time && backup.IsRunning && "; one is being made"}</>],
+            ["Last full check", backup?.Time && backup.IsScheduled && <Words state={checkState(backup, now())} />],
+            ["Target", backup?.To],
+            ["Size of the backup", backup?.Time && bytes(backup.Size)],
+            ["Next backup", backup?.Next && `in ${duration(seconds(backup.Next) - now())}`],
             ["Standby", <Standby volume={volume} />],
             ["Other copies", volume.Copies?.map((copy) => nodeName(copy.NodeID)).join(", ")],
           ]}
         />
         {home && <p class="waiting">The current files are on {holder(volume)}, in the data root of Skep. The directory {volume.Directory} on {nodeName(home)} gets them when the volume moves back.</p>}
-        {backup?.Failure && <p class="error">The backup of {moment(seconds(backup.Failure.Time))} failed: {backup.Failure.Error}</p>}
-        {backup?.Warning && <p class="waiting">Warning of the last backup: {backup.Warning}</p>}
-        {standby?.Error && <p class="error">Standby: {standby.Error}</p>}
-        {volume.isDump && <p class="soft">The backups contain the output of a command instead of the files, so the page cannot restore them.</p>}
-        {!backup && !volume.isPreview && volume.Services.length > 0 && <p class="soft">For scheduled backups, run <code>skep protect --to TARGET</code>. If the swarm is protected, <code>skep why {volume.Services[0]}</code> names the cause.</p>}
+        {volume.Problems.map((p) => <p key={p.Reason} class={problemState(p).kind === "waiting" ? "waiting" : "error"}>{p.Text}{p.Remedy && <>. Next step: <code>{p.Remedy}</code></>}</p>)}
+        {backup && !backup.IsScheduled && <p class="soft">Its backups have ended. To restore the last one, run <code>skep volume restore {name}</code>.</p>}
+        {backup?.IsDump && <p class="soft">The backups contain the output of a command instead of the files, so the page cannot restore them.</p>}
+        {!backup?.IsScheduled && !volume.IsPreview && volume.Services.length > 0 && <p class="soft">If the swarm is protected, <code>skep why {volume.Services[0]}</code> names the cause of missing backups.</p>}
       </div>
     </>
   );

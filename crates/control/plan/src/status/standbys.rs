@@ -1,0 +1,182 @@
+//! Decides whether each task of a service would survive the loss of its node.
+
+use std::time::Duration;
+
+use skep_options::standby::{COPIES, interval, is_wanted, span};
+use skep_state::Store;
+use skep_types::object::{NodeState, Service, TaskState};
+use skep_types::spec::Availability;
+use skep_types::standby::{Standby, StandbyStep};
+use skep_types::{NodeId, Time};
+
+use super::{Problem, Reason};
+use crate::moving::{desired_task, name};
+use crate::placement::{lack_of_room, lasting_refusal};
+use crate::standby::{ends_quorum, is_moving, may_keep, needs_node, obstacle, shared};
+use crate::{slot, volume};
+
+/// The standbys that a service should have.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum StandbyRequest {
+    /// Neither a label nor the swarm requests any.
+    #[default]
+    Unset,
+    /// A label declines them.
+    Declined,
+    /// One for each slot, whose copy should not exceed this age.
+    Wanted(Duration),
+}
+
+impl StandbyRequest {
+    pub(super) fn of(service: &Service) -> Self {
+        match service.label(COPIES) {
+            _ if is_wanted(service) => Self::Wanted(interval(&service.spec.labels)),
+            Some(_) => Self::Declined,
+            None => Self::Unset,
+        }
+    }
+
+    /// True if the service should have standbys.
+    #[must_use]
+    pub fn is_wanted(self) -> bool {
+        matches!(self, Self::Wanted(_))
+    }
+}
+
+/// A slot that has or should have a standby.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SlotStatus {
+    /// Number of the slot.
+    pub slot: u64,
+    /// Its standby, whichever service stores it.
+    pub standby: Option<Standby>,
+    /// The reason why the task could not continue on the node with the copy.
+    pub obstacle: Option<String>,
+    /// The loss of the node with the copy also ends the quorum, which freezes the task.
+    pub ends_quorum: bool,
+    /// The volumes and nodes with other files that prevent a standby there, because a failover would replace them.
+    pub unrelated: Vec<(String, NodeId)>,
+    /// Its problems, the most serious one first.
+    pub problems: Vec<Problem>,
+}
+
+impl SlotStatus {
+    /// Returns its problem of one kind.
+    #[must_use]
+    pub fn problem(&self, reason: Reason) -> Option<&Problem> {
+        self.problems.iter().find(|problem| problem.reason == reason)
+    }
+
+    /// True if the copy of its standby is complete, and is being updated.
+    #[must_use]
+    pub fn is_current(&self) -> bool {
+        self.standby.as_ref().is_some_and(|standby| standby.step == StandbyStep::Current && standby.error.is_none())
+    }
+
+    /// True if it needs a standby now, and has none on a node that could run the task.
+    #[must_use]
+    pub fn is_exposed(&self) -> bool {
+        self.obstacle.is_some() || self.problem(Reason::NoStandby).is_some()
+    }
+
+    pub(super) fn copies(&self, volume: &str) -> bool {
+        self.standby.iter().flat_map(|standby| &standby.volumes).any(|name| name == volume)
+    }
+}
+
+/// Returns the slots of a service that have or should have a standby.
+pub(super) fn slots(store: &Store, service: &Service) -> Vec<SlotStatus> {
+    if !is_wanted(service) {
+        return Vec::new();
+    }
+    let mut numbers = slot::numbers(store, service);
+    numbers.extend(service.standbys.iter().map(|standby| standby.slot));
+    let judge = |slot| match service.standbys.iter().find(|own| own.slot == slot).or_else(|| shared(store, service, slot)) {
+        Some(standby) => with_standby(store, service, Standby { slot, ..standby.clone() }),
+        None => without_standby(store, service, slot),
+    };
+    numbers.into_iter().map(judge).collect()
+}
+
+fn without_standby(store: &Store, service: &Service, slot: u64) -> SlotStatus {
+    let mut status = SlotStatus { slot, ..SlotStatus::default() };
+    // Only a running task gets a standby.
+    if let Some(task) = desired_task(store, service, slot).filter(|task| task.status.state == TaskState::Running) {
+        // The settings of the swarm also apply before it has a second node for the service.
+        let is_possible = || store.nodes().any(|node| Some(node.id) != task.node && may_keep(service, node));
+        let text = format!("{} has no standby: no other node can run it and take its files", task.name());
+        let problem = Problem::new(&task.name(), Reason::NoStandby, text);
+        status.problems.push(problem.with_alert(service.given(COPIES).is_none() || is_possible()));
+    }
+    for record in volume::names(store, service, slot).iter().filter_map(|name| store.volume(name)) {
+        let volume = &record.claim.name;
+        for (node, files) in store.nodes_with_volume(volume) {
+            if node.id != record.holder && node.accepts_tasks() && files.is_unrelated(record.claim.files.origin()) {
+                status.unrelated.push((volume.clone(), node.id));
+            }
+        }
+    }
+    status
+}
+
+fn with_standby(store: &Store, service: &Service, standby: Standby) -> SlotStatus {
+    let task = format!("{}.{}", service.spec.name, standby.slot);
+    // During a takeover or a move, the task itself may have taken the room.
+    let is_switching = is_moving(store, &standby) || matches!(standby.step, StandbyStep::TakingOver | StandbyStep::Installing);
+    let is_waiting = !is_switching && needs_node(store, service, standby.slot);
+    let obstacle = if is_waiting { obstacle(store, service, &standby) } else { None };
+    let mut problems = Vec::from_iter(of_copy(store, &task, &standby));
+    match &obstacle {
+        Some(obstacle) => problems.push(of_node(store, service, &task, &standby, obstacle)),
+        None if is_waiting => problems.extend(of_room(store, &task, &standby)),
+        None => {}
+    }
+    let ends_quorum = store.node(standby.node).is_some_and(|node| ends_quorum(store, node));
+    SlotStatus { slot: standby.slot, standby: Some(standby), obstacle, ends_quorum, unrelated: Vec::new(), problems }
+}
+
+fn of_copy(store: &Store, task: &str, standby: &Standby) -> Option<Problem> {
+    let node = name(store, standby.node);
+    let (reason, text) = match (&standby.error, standby.late) {
+        (Some(error), _) => (Reason::StandbyFailed, format!("the standby on {node} is not up to date: {error}")),
+        (None, Some(age)) => (Reason::StandbyLate, format!("the copy on {node} is late: it is over {} old", span(age))),
+        _ if standby.step == StandbyStep::Outdated => {
+            (Reason::StandbyOutdated, format!("the standby on {node} is not up to date"))
+        }
+        _ => return None,
+    };
+    let is_first_copy = reason == Reason::StandbyOutdated && standby.version <= 1;
+    Some(Problem::new(task, reason, text).with_alert(!is_first_copy))
+}
+
+/// Describes the obstacle of a standby. A node that is down has its own alert, and one that a user has closed needs none.
+fn of_node(store: &Store, service: &Service, task: &str, standby: &Standby, obstacle: &str) -> Problem {
+    let node = name(store, standby.node);
+    if let Some(host) = store.node(standby.node).filter(|host| host.state != NodeState::Down) {
+        if host.spec.availability != Availability::Active {
+            let state = if host.spec.availability == Availability::Drain { "drained" } else { "paused" };
+            let text = format!("the standby on {node} cannot take over while that node is {state}");
+            let remedy = format!("skep node update --availability active {node}");
+            return Problem::new(task, Reason::StandbyClosed, text).with_remedy(remedy);
+        }
+        let lacks = lasting_refusal(store, service, host).join(", ");
+        if !lacks.is_empty() {
+            let text = format!("the standby on {node} cannot run the task: {lacks}");
+            return Problem::new(task, Reason::StandbyUnfit, text).with_alert(standby.step == StandbyStep::Current);
+        }
+    }
+    Problem::new(task, Reason::StandbyBlocked, format!("the standby on {node} cannot take over ({obstacle})"))
+}
+
+/// Returns the problem that the tasks which share a standby do not fit on its node together.
+fn of_room(store: &Store, task: &str, standby: &Standby) -> Option<Problem> {
+    let users = volume::tied(store, standby.volumes.iter().cloned()).users;
+    let text = format!("after a failover, {}", lack_of_room(store, &users, store.node(standby.node)?)?);
+    Some(Problem::new(task, Reason::StandbyBlocked, text).with_alert(standby.step == StandbyStep::Current))
+}
+
+/// Returns the first problem of a service's standbys that needs an alert, and since when.
+pub(crate) fn standby_alert(store: &Store, service: &Service) -> Option<(Option<Time>, String)> {
+    let mut problems = slots(store, service).into_iter().flat_map(|slot| slot.problems);
+    problems.find(|problem| problem.needs_alert).map(|problem| (problem.since, problem.text))
+}
