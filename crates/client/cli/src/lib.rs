@@ -16,6 +16,7 @@ pub mod config;
 pub mod fuzz;
 pub mod grammar;
 pub mod log;
+pub mod objects;
 pub mod options;
 pub mod output;
 pub mod platform;

@@ -104,7 +104,7 @@ async fn poll(client: &Client, id: &str, screen: &mut Screen, state: &mut Follow
     let name = service["Spec"]["Name"].as_str().unwrap_or(id);
     let failure = |what: String| Failure::new(format!("{what}\nFor details: skep why {name}"));
     if service["Schedule"].is_object() {
-        match skep_explain::requested_run(&service) {
+        match crate::objects::requested_run(&service) {
             Some("running") => {}
             None | Some("succeeded") => return Ok(true),
             Some(outcome) => return Err(failure(format!("the run of job {name} has {outcome}"))),

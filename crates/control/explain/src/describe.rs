@@ -2,86 +2,98 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
+use skep_own_api::why::{Explained, Explanation, PastError, StartingTask};
 use skep_plan::MOVING;
-use skep_types::object::TaskStatus;
+use skep_types::control::TaskView;
+use skep_types::file::FileKind;
+use skep_types::history::STACK_LABEL;
+use skep_types::object::{Node, NodeState, Service, Task, TaskState, TaskStatus, UpdateState, UpdateStatus};
 use skep_types::program::reaches_host;
 use skep_types::reason::Wait;
-use skep_units::date::Moment;
+use skep_types::spec::{Availability, RestartCondition, ServiceMode};
+use skep_types::stack::STOPPED_LABEL;
+use skep_types::volume::on_node;
+use skep_types::{NodeId, Time};
 
-use crate::many::{MAX_SHOWN, listed};
+use crate::fit::is_open;
+use crate::many::{MAX_SHOWN, listed, notices_of};
 use crate::{
-    Explanation, Names, PastError, Swarm, ago, backups, fit, is_active, is_waiting, labels, name, notices, scale, schedule,
-    text, volumes,
+    Swarm, ago, backups, data, error, fit, has_failed, is_active, is_running, is_waiting, labels, scale, schedule, volumes,
 };
 
 /// Maximum number of past errors to show.
 const MAX_ERRORS: usize = 5;
 
-fn wait_of(task: &Value) -> Wait {
-    serde_json::from_value(task["WaitsFor"].clone()).unwrap_or_else(|_| Wait::of_text(text(task, "/Status/Err")))
+fn wait_of(task: &Task) -> Wait {
+    task.status.waits_for().unwrap_or_else(|| Wait::of_text(error(task)))
+}
+
+fn because(task: &Task) -> String {
+    if error(task).is_empty() { String::new() } else { format!(": {}", error(task)) }
+}
+
+/// True if the health command of a running task reports work in progress.
+fn is_busy(task: &Task) -> bool {
+    is_running(task) && task.status.message == TaskStatus::BUSY
 }
 
 /// Describes the current state of a task.
-fn describe_state(task: &Value, names: &Names) -> String {
-    let node = names.node(text(task, "/NodeID"));
-    let err = text(task, "/Status/Err");
-    let because = if err.is_empty() { String::new() } else { format!(": {err}") };
-    match text(task, "/Status/State") {
-        "new" | "allocated" => format!("waiting for network addresses and a node{because}"),
-        "pending" if err.is_empty() => "waiting to be assigned to a node".to_owned(),
-        "pending" if wait_of(task).is_for_volumes() => err.to_owned(),
-        "pending" => format!("waiting for a node{because}"),
-        "assigned" => format!(
+fn describe_state(task: &Task, swarm: &Swarm<'_>) -> String {
+    let (node, because) = (swarm.name(task.node), because(task));
+    match task.status.state {
+        TaskState::New => format!("waiting for network addresses and a node{because}"),
+        TaskState::Pending if because.is_empty() => "waiting to be assigned to a node".to_owned(),
+        TaskState::Pending if wait_of(task).is_for_volumes() => error(task).to_owned(),
+        TaskState::Pending => format!("waiting for a node{because}"),
+        TaskState::Assigned => format!(
             "assigned to {node}, which has not accepted it yet; check its daemon and the free space on its disk{because}"
         ),
-        "accepted" => format!("accepted by {node}, but not started yet{because}"),
-        "preparing" => format!("preparing image, networks and volumes on {node}{because}"),
-        "ready" => format!("ready on {node}, waiting for the update delay, the restart delay or the old task to stop{because}"),
-        "starting" => format!(
+        TaskState::Accepted => format!("accepted by {node}, but not started yet{because}"),
+        TaskState::Preparing => format!("preparing image, networks and volumes on {node}{because}"),
+        TaskState::Ready => {
+            format!("ready on {node}, waiting for the update delay, the restart delay or the old task to stop{because}")
+        }
+        TaskState::Starting => format!(
             "starting on {node}; waiting for its health check to pass, or without one for its program to listen{because}"
         ),
-        "running" if is_busy(task) => format!("running on {node}, and busy"),
-        "running" => format!("running on {node}"),
-        other => format!("{other}{because}"),
+        TaskState::Running if is_busy(task) => format!("running on {node}, and busy"),
+        TaskState::Running => format!("running on {node}"),
+        other => format!("{}{because}", other.as_str()),
     }
 }
 
 /// Lists the nodes that cannot run tasks.
-pub(crate) fn unavailable_nodes(nodes: &[Value]) -> Vec<String> {
-    let host = |n: &Value| text(n, "/Description/Hostname").to_owned();
-    let of = |what: &str, fits: &dyn Fn(&Value) -> bool| {
-        let hosts: Vec<String> = nodes.iter().filter(|n| fits(n)).map(host).collect();
-        if hosts.is_empty() { None } else { Some(format!("{what}: {}", listed(&hosts))) }
+pub(crate) fn unavailable_nodes(swarm: &Swarm<'_>) -> Vec<String> {
+    let of = |what: &str, fits: fn(&Node) -> bool| {
+        let hosts: Vec<String> =
+            swarm.nodes().filter(|node| fits(node)).map(|node| node.description.hostname.clone()).collect();
+        (!hosts.is_empty()).then(|| format!("{what}: {}.", listed(&hosts)))
     };
-    [
-        of("Nodes that are not ready", &|n| !matches!(text(n, "/Status/State"), "ready" | "")),
-        of("Drained nodes", &|n| text(n, "/Spec/Availability") == "drain"),
-        of("Paused nodes", &|n| text(n, "/Spec/Availability") == "pause"),
-    ]
-    .into_iter()
-    .flatten()
-    .collect()
+    let lines = [
+        of("Nodes that are not ready", |node| node.state != NodeState::Ready),
+        of("Drained nodes", |node| node.spec.availability == Availability::Drain),
+        of("Paused nodes", |node| node.spec.availability == Availability::Pause),
+    ];
+    lines.into_iter().flatten().collect()
 }
 
 /// Returns the latest errors of tasks that have ended; identical errors are combined.
-fn latest_errors(tasks: &[Value], names: &Names) -> Vec<PastError> {
-    let mut ended: Vec<&Value> =
-        tasks.iter().filter(|t| !is_active(t) && !["", MOVING].contains(&text(t, "/Status/Err"))).collect();
-    ended.sort_by_key(|t| std::cmp::Reverse(text(t, "/Status/Timestamp")));
+fn latest_errors(tasks: &[&Task], swarm: &Swarm<'_>) -> Vec<PastError> {
+    let mut ended: Vec<&Task> =
+        tasks.iter().copied().filter(|task| !is_active(task) && !["", MOVING].contains(&error(task))).collect();
+    ended.sort_by_key(|task| std::cmp::Reverse(task.status.timestamp));
     let mut out: Vec<PastError> = Vec::new();
     for task in ended {
-        let error = text(task, "/Status/Err");
         let is_full = out.len() == MAX_ERRORS;
-        match out.iter_mut().find(|e| e.error == error) {
+        match out.iter_mut().find(|known| known.error == error(task)) {
             Some(known) => known.count += 1,
             None if is_full => {}
             None => out.push(PastError {
-                time: text(task, "/Status/Timestamp").to_owned(),
-                task: name(task, names),
-                node: names.node(text(task, "/NodeID")).to_owned(),
-                state: text(task, "/Status/State").to_owned(),
-                error: error.to_owned(),
+                time: task.status.timestamp.rfc3339(),
+                task: task.name(),
+                node: swarm.name(task.node),
+                state: task.status.state.as_str().to_owned(),
+                error: error(task).to_owned(),
                 count: 1,
             }),
         }
@@ -89,54 +101,82 @@ fn latest_errors(tasks: &[Value], names: &Names) -> Vec<PastError> {
     out
 }
 
-/// Returns the names of tasks that have ended and will not be restarted, and a description of the restart policy. Slots
-/// that have another active task are omitted.
-fn not_restarted(service: &Value, tasks: &[Value], nodes: &[Value], names: &Names) -> Option<(Vec<String>, String)> {
-    if crate::is_job(&service["Spec"]) {
-        return None;
-    }
-    let slot = |t: &Value| (t["Slot"].as_u64().unwrap_or(0), name(t, names));
-    let continues = |t: &&Value| is_active(t) || text(t, "/DesiredState") == "ready";
-    let live: BTreeSet<_> = tasks.iter().filter(continues).map(slot).collect();
-    // Tasks of a global service are not restarted on nodes that accept no tasks, whatever the restart policy.
-    let available: BTreeSet<&str> = nodes.iter().filter(accepts_tasks).map(|n| text(n, "/ID")).collect();
-    let may_run = |t: &Value| t["Slot"].as_u64().unwrap_or(0) > 0 || available.contains(text(t, "/NodeID"));
-    let policy = &service["Spec"]["TaskTemplate"]["RestartPolicy"];
-    // With this condition, a replica is not even replaced after the loss of its node.
-    let is_given_up = |t: &Value| policy["Condition"] == "none" && t["DesiredState"] == "shutdown" && t["Slot"].is_u64();
-    let ended =
-        |t: &&Value| (matches!(text(t, "/Status/State"), "complete" | "failed" | "rejected") || is_given_up(t)) && may_run(t);
-    let slots: BTreeSet<_> = tasks.iter().filter(ended).map(slot).filter(|p| !live.contains(p)).collect();
-    let attempts = match policy["MaxAttempts"].as_u64() {
-        None | Some(0) => String::new(),
-        Some(n) => format!(", at most {n} attempts"),
+/// Returns the first tasks that have a node and do not run yet. Those that wait for their health check come first.
+#[must_use]
+pub fn starting(tasks: &[TaskView]) -> Vec<StartingTask> {
+    let one = |TaskView { task, spec, .. }: &TaskView| {
+        let state = task.status.state;
+        let node = task.node?;
+        matches!(state, TaskState::Assigned | TaskState::Accepted | TaskState::Preparing | TaskState::Starting).then(|| {
+            StartingTask {
+                id: task.id.to_string(),
+                node_id: node.to_string(),
+                is_probed: state == TaskState::Starting && task.desired == TaskState::Running,
+                has_secrets: spec
+                    .as_ref()
+                    .is_none_or(|spec| spec.container.files.iter().any(|file| file.kind == FileKind::Secret)),
+            }
+        })
     };
-    let condition = Some(text(policy, "/Condition")).filter(|c| !c.is_empty()).unwrap_or("any");
-    (!slots.is_empty()).then(|| (slots.into_iter().map(|(_, name)| name).collect(), format!("{condition}{attempts}")))
+    let mut all: Vec<StartingTask> = tasks.iter().filter_map(one).collect();
+    all.sort_by_key(|task| !task.is_probed);
+    let mut nodes = BTreeSet::new();
+    all.into_iter().filter(|task| nodes.insert(task.node_id.clone())).take(MAX_SHOWN).collect()
 }
 
-/// Returns what a task that waits for a node needs, or what happens next.
-fn missing(task: &Value, service: &Value, swarm: Swarm<'_>, names: &Names) -> Vec<String> {
-    let wait = wait_of(task);
-    match wait.is_for_volumes() {
-        true => match task["VolumeRemedies"].as_array() {
-            Some(remedies) => {
-                let commands = remedies.iter().filter_map(|remedy| volumes::remedy(remedy, service, names));
-                let hints = [volumes::kept_copy(remedies, service), volumes::earlier_backups(remedies, service)];
-                hints.into_iter().flatten().chain(commands).collect()
-            }
-            None => vec![volumes::next_step(wait, names.service(text(task, "/ServiceID")))],
-        },
-        false => fit::shortcomings(task, service, swarm, names),
+/// Returns the names of tasks that have ended and will not be restarted. Slots that have another active task are omitted.
+fn not_restarted(service: &Service, tasks: &[&Task], swarm: &Swarm<'_>) -> Vec<String> {
+    if service.spec.mode.is_job() {
+        return Vec::new();
     }
+    let continues = |task: &&&Task| is_active(task) || task.desired == TaskState::Ready;
+    let live: BTreeSet<_> = tasks.iter().filter(continues).map(|task| task.slot_key()).collect();
+    // Tasks of a global service are not restarted on nodes that accept no tasks, whatever the restart policy.
+    let may_run = |task: &Task| task.slot > 0 || task.node.and_then(|id| swarm.node(id)).is_some_and(is_open);
+    // With this condition, a replica is not even replaced after the loss of its node.
+    let is_given_up =
+        |task: &Task| condition(service) == RestartCondition::None && task.desired == TaskState::Shutdown && task.slot > 0;
+    let has_ended = |task: &Task| has_failed(task) || task.status.state == TaskState::Complete || is_given_up(task);
+    let ended = tasks.iter().filter(|task| has_ended(task) && may_run(task) && !live.contains(&task.slot_key()));
+    ended.map(|task| (task.slot_key(), task.name())).collect::<BTreeMap<_, _>>().into_values().collect()
+}
+
+fn condition(service: &Service) -> RestartCondition {
+    service.spec.task.restart.as_ref().map(|policy| policy.condition).unwrap_or_default()
+}
+
+fn restart_policy(service: &Service) -> String {
+    let condition = match condition(service) {
+        RestartCondition::None => "none",
+        RestartCondition::OnFailure => "on-failure",
+        RestartCondition::Any => "any",
+    };
+    match service.spec.task.restart.as_ref().map_or(0, |policy| policy.max_attempts) {
+        0 => condition.to_owned(),
+        attempts => format!("{condition}, at most {attempts} attempts"),
+    }
+}
+
+/// Returns what a task that waits for a node needs, or what happens next. `own` are the tasks of its service.
+fn missing(view: &TaskView, service: &Service, own: &[TaskView], swarm: &Swarm<'_>) -> Vec<String> {
+    let (task, wait) = (&view.task, wait_of(&view.task));
+    if !wait.is_for_volumes() {
+        return fit::shortcomings(view, service, own, swarm);
+    }
+    if task.volumes.is_none() || task.node.is_some() {
+        return vec![volumes::next_step(wait, &service.spec.name)];
+    }
+    let (remedies, status) = (task.remedies(), swarm.status(service));
+    let hints = [volumes::kept_copy(remedies, status), volumes::earlier_backups(remedies, status)];
+    hints.into_iter().flatten().chain(remedies.iter().filter_map(|remedy| volumes::remedy(remedy, service, swarm))).collect()
 }
 
 /// Returns a line for each state in which tasks are not running, and, if tasks wait for a node, the missing resources of the
 /// nodes.
-fn waiting_tasks(service: &Value, active: &[&Value], swarm: Swarm<'_>, names: &Names) -> Vec<String> {
-    let mut groups: BTreeMap<String, Vec<&Value>> = BTreeMap::new();
-    for task in active.iter().filter(|t| text(t, "/Status/State") != "running") {
-        groups.entry(describe_state(task, names)).or_default().push(task);
+fn waiting_tasks(service: &Service, views: &[TaskView], swarm: &Swarm<'_>) -> Vec<String> {
+    let mut groups: BTreeMap<String, Vec<&TaskView>> = BTreeMap::new();
+    for view in views.iter().filter(|view| is_active(&view.task) && !is_running(&view.task)) {
+        groups.entry(describe_state(&view.task, swarm)).or_default().push(view);
     }
     let mut out = Vec::new();
     let mut groups: Vec<_> = groups.into_iter().collect();
@@ -144,242 +184,241 @@ fn waiting_tasks(service: &Value, active: &[&Value], swarm: Swarm<'_>, names: &N
         groups.sort_by_key(|(_, tasks)| std::cmp::Reverse(tasks.len()));
     }
     for (state, tasks) in groups.iter().take(MAX_SHOWN) {
-        let of: Vec<String> = tasks.iter().map(|t| name(t, names)).collect();
-        out.push(format!("  {}: {state}", listed(&of)));
-        if let Some(first) = tasks.first().filter(|t| is_waiting(t)) {
-            out.extend(missing(first, service, swarm, names));
+        let names: Vec<String> = tasks.iter().map(|view| view.task.name()).collect();
+        out.push(format!("  {}: {state}", listed(&names)));
+        if let Some(first) = tasks.first().filter(|view| is_waiting(&view.task)) {
+            out.extend(missing(first, service, views, swarm));
         }
     }
     let more: usize = groups.iter().skip(MAX_SHOWN).map(|(_, tasks)| tasks.len()).sum();
     if more > 0 {
-        out.push(format!("  {more} more tasks are not running: skep service ps {}", text(service, "/Spec/Name")));
+        out.push(format!("  {more} more tasks are not running: skep service ps {}", service.spec.name));
     }
     out
 }
 
-/// True if the health command of a running task reports work in progress.
-#[must_use]
-pub fn is_busy(task: &Value) -> bool {
-    text(task, "/Status/State") == "running" && text(task, "/Status/Message") == TaskStatus::BUSY
-}
-
-fn busy_tasks(running: &[&Value], names: &Names) -> Option<String> {
-    let mut busy: Vec<String> = running.iter().filter(|task| is_busy(task)).map(|task| name(task, names)).collect();
+fn busy_tasks(running: &[&Task]) -> Option<String> {
+    let mut busy: Vec<String> = running.iter().filter(|task| is_busy(task)).map(|task| task.name()).collect();
     busy.sort();
     (!busy.is_empty()).then(|| format!("  {}: busy; scaling in stops other tasks first", listed(&busy)))
 }
 
-fn describe_update(update: &Value) -> Option<String> {
-    let message = text(update, "/Message");
-    Some(match text(update, "/State") {
-        "updating" => format!("An update is in progress: {message}."),
-        "paused" => format!("The update is paused: {message}. To continue, update the service again or roll it back."),
-        "rollback_started" => format!("The service is being rolled back: {message}."),
-        "rollback_paused" => format!("The rollback is paused: {message}. To continue, update the service again."),
-        _ => return None,
+fn describe_update(UpdateStatus { state, message, .. }: &UpdateStatus) -> Option<String> {
+    Some(match state {
+        UpdateState::Updating => format!("An update is in progress: {message}."),
+        UpdateState::Paused => {
+            format!("The update is paused: {message}. To continue, update the service again or roll it back.")
+        }
+        UpdateState::RollbackStarted => format!("The service is being rolled back: {message}."),
+        UpdateState::RollbackPaused => format!("The rollback is paused: {message}. To continue, update the service again."),
+        UpdateState::Completed | UpdateState::RollbackCompleted => return None,
     })
-}
-
-fn accepts_tasks(node: &&Value) -> bool {
-    text(node, "/Status/State") == "ready" && text(node, "/Spec/Availability") == "active"
 }
 
 /// Returns the node on which all tasks of a replicated service run although others also accept tasks. This happens when nodes
 /// return after a failure, because running tasks stay where they are.
-fn only_node<'a>(service: &Value, running: &[&'a Value], nodes: &[Value]) -> Option<&'a str> {
-    let node = text(running.first()?, "/NodeID");
-    let is_free =
-        service.pointer("/Spec/TaskTemplate/Placement/Constraints").and_then(Value::as_array).is_none_or(Vec::is_empty);
-    // Tasks with volumes return to their nodes.
-    let is_free = is_free && volumes::local_volumes(&service["Spec"]["TaskTemplate"]).is_empty();
-    // Other nodes may lack or refuse the program.
-    let is_free = is_free && !reaches_host(text(service, "/Spec/TaskTemplate/ContainerSpec/Image"));
-    let is_alone = running.len() > 2 && running.iter().all(|t| text(t, "/NodeID") == node);
-    (is_free && is_alone && nodes.iter().filter(accepts_tasks).count() > 1).then_some(node)
+fn only_node(service: &Service, running: &[&Task], swarm: &Swarm<'_>) -> Option<NodeId> {
+    let (node, spec) = (running.first()?.node?, &service.spec.task);
+    // Tasks with volumes return to their nodes, and other nodes may lack or refuse a host program.
+    let is_free = spec.placement.constraints.is_empty()
+        && on_node(&spec.container).next().is_none()
+        && !reaches_host(&spec.container.image);
+    let is_alone = running.len() > 2 && running.iter().all(|task| task.node == Some(node));
+    (is_free && is_alone && swarm.nodes().filter(|node| is_open(node)).count() > 1).then_some(node)
 }
 
 /// Returns the time at which a service has done its work: the last task of each slot has succeeded, and is not restarted.
-fn completion<'a>(service: &Value, tasks: &'a [Value]) -> Option<&'a str> {
-    let may_end = crate::is_job(&service["Spec"]) || crate::accepts_success(&service["Spec"]);
-    let is_global = ["Global", "GlobalJob"].iter().any(|mode| service["Spec"]["Mode"].get(mode).is_some());
-    let mut tasks: Vec<&Value> = tasks.iter().collect();
-    tasks.sort_by_key(|task| skep_units::date::parse(text(task, "/CreatedAt")));
-    let slot = |task: &Value| task[if is_global { "NodeID" } else { "Slot" }].to_string();
-    let last: std::collections::BTreeMap<String, &Value> = tasks.into_iter().map(|task| (slot(task), task)).collect();
-    if !may_end || last.values().any(|task| text(task, "/Status/State") != "complete") {
+fn completion(service: &Service, tasks: &[&Task]) -> Option<Time> {
+    let may_end = service.spec.mode.is_job() || condition(service) != RestartCondition::Any;
+    let mut tasks = tasks.to_vec();
+    tasks.sort_by_key(|task| task.meta.created_at);
+    let last: BTreeMap<_, &Task> = tasks.into_iter().map(|task| (task.slot_key(), task)).collect();
+    if !may_end || last.values().any(|task| task.status.state != TaskState::Complete) {
         return None;
     }
-    last.into_values().map(|task| text(task, "/Status/Timestamp")).max()
+    last.into_values().map(|task| task.status.timestamp).max()
 }
 
-/// Explains the state of a service. `service` needs its default values (`insertDefaults`); `tasks` are its tasks.
-#[must_use]
-pub fn service(service: &Value, tasks: &[Value], swarm: Swarm<'_>, names: &Names, now: Moment) -> Explanation {
-    let schedule = schedule::lines(service, now);
-    let labels = labels::lines(service);
-    if schedule::is_idle(service) {
-        let obstacle = Vec::from_iter(schedule::without_node(service, swarm.nodes));
-        return Explanation { lines: [schedule, obstacle, labels].concat(), errors: latest_errors(tasks, names) };
-    }
-    let service_name = text(service, "/Spec/Name");
-    let active: Vec<&Value> = tasks.iter().filter(|t| is_active(t)).collect();
-    let running_tasks: Vec<&Value> = active.iter().copied().filter(|t| text(t, "/Status/State") == "running").collect();
-    let running = running_tasks.len();
-    let replicas =
-        service.pointer("/Spec/Mode/Replicated/Replicas").and_then(Value::as_u64).and_then(|n| usize::try_from(n).ok());
-    let all = replicas.unwrap_or(active.len());
-    let mut out = Vec::new();
-    out.push(match all {
-        0 if replicas == Some(0) => match service["Spec"]["Labels"][skep_options::GROUP].as_str() {
-            Some(main) => format!("{service_name} is scaled to 0 replicas, together with {main}."),
-            None if service["Spec"]["Labels"][skep_types::stack::STOPPED_LABEL].is_string() => {
-                let stack = service["Spec"]["Labels"][skep_types::history::STACK_LABEL].as_str().unwrap_or_default();
-                format!("{service_name} is stopped. To start it: skep stack start {stack}")
+/// Returns the first line about a service that should have `all` tasks.
+fn headline(service: &Service, tasks: &[&Task], running: usize, all: usize, now: Time) -> String {
+    let (name, labels) = (&service.spec.name, &service.spec.labels);
+    match all {
+        0 if service.spec.mode.is_stopped() => match labels.get(skep_options::GROUP) {
+            Some(main) => format!("{name} is scaled to 0 replicas, together with {main}."),
+            None if labels.contains_key(STOPPED_LABEL) => {
+                format!(
+                    "{name} is stopped. To start it: skep stack start {}",
+                    labels.get(STACK_LABEL).map_or("", String::as_str)
+                )
             }
-            None => format!("{service_name} is scaled to 0 replicas."),
+            None => format!("{name} is scaled to 0 replicas."),
         },
         0 | 1
-            if active.is_empty()
+            if !tasks.iter().any(|task| is_active(task))
                 && let Some(end) = completion(service, tasks) =>
         {
-            format!("{service_name} completed at {}.", scale::clock(end, now))
+            format!("{name} completed at {}.", scale::clock(end, now))
         }
-        0 if !service["JobStatus"].is_null()
-            && tasks.iter().any(|t| matches!(text(t, "/Status/State"), "failed" | "rejected")) =>
-        {
-            format!("{service_name} has no active task, and an earlier one has failed.")
+        0 if service.job.is_some() && tasks.iter().any(|task| has_failed(task)) => {
+            format!("{name} has no active task, and an earlier one has failed.")
         }
-        0 => format!("{service_name} has no tasks: no node is suitable, or the managers have not created them yet."),
-        _ => format!("{service_name}: {running} of {all} tasks running{}.", scale::limits(service)),
-    });
-    out.extend(scale::lines(service, &running_tasks, names, now));
-    if service["RebalancingSince"].is_string() {
-        out.push("  Its tasks are being spread over the nodes again: one moves at a time, while all others run.".to_owned());
+        0 => format!("{name} has no tasks: no node is suitable, or the managers have not created them yet."),
+        _ => format!("{name}: {running} of {all} tasks running{}.", scale::limits(service)),
     }
-    out.extend(volumes::moving(service, running > 0, names, now));
-    out.extend(waiting_tasks(service, &active, swarm, names));
-    out.extend(fit::refused_program(service, swarm.nodes));
-    out.extend(busy_tasks(&running_tasks, names));
-    out.extend(crate::standby::lines(service, &running_tasks, swarm.nodes, names, now));
-    out.extend(volumes::other_files(service, &running_tasks, swarm.nodes, names, now));
-    if running > 0 {
-        out.extend(volumes::left_directories(service, swarm.nodes, names));
-    }
-    if active.is_empty() {
-        out.extend(volumes::away_files(service, swarm.nodes, names));
-    }
-    out.extend(volumes::own_files(service, names));
-    out.extend(backups::lines(service, now));
-    out.extend(crate::protection::lacks(service).into_iter().map(|line| format!("  {line}")));
+}
+
+/// Returns the lines about the `lacking` tasks that a service should have besides its active ones.
+fn absent_tasks(service: &Service, tasks: &[&Task], lacking: usize, swarm: &Swarm<'_>) -> Vec<String> {
+    let mut out = Vec::new();
     // Tasks that failed before they were started keep their slot until the restart delay is over.
-    let again = tasks.iter().filter(|t| !is_active(t) && text(t, "/DesiredState") == "ready").map(|t| name(t, names));
-    let again: Vec<String> = again.collect();
+    let again = tasks.iter().filter(|task| !is_active(task) && task.desired == TaskState::Ready);
+    let again: Vec<String> = again.map(|task| task.name()).collect();
     if !again.is_empty() {
         out.push(format!("  {}: will be retried after the restart delay", listed(&again)));
     }
-    let (not_restarted, policy) = not_restarted(service, tasks, swarm.nodes, names).unwrap_or_default();
-    if !not_restarted.is_empty() {
-        out.push(format!("  {}: ended; the restart policy ({policy}) does not allow another attempt", listed(&not_restarted)));
+    let ended = not_restarted(service, tasks, swarm);
+    if !ended.is_empty() {
+        let policy = restart_policy(service);
+        out.push(format!("  {}: ended; the restart policy ({policy}) does not allow another attempt", listed(&ended)));
     }
-    match all.saturating_sub(active.len() + again.len() + not_restarted.len()) {
+    match lacking.saturating_sub(again.len() + ended.len()) {
         0 => {}
         1 => out.push("  1 more task will be created".to_owned()),
         more => out.push(format!("  {more} more tasks will be created")),
     }
-    out.extend(describe_update(&service["UpdateStatus"]));
-    if let Some(node) = only_node(service, &running_tasks, swarm.nodes) {
-        let node = names.node(node);
-        out.push(format!("All tasks run on {node}. To distribute them again: skep service update --force {service_name}"));
-    }
-    if running < all || active.len() > running {
-        out.extend(unavailable_nodes(swarm.nodes).into_iter().map(|l| format!("{l}.")));
-    }
-    out.extend(schedule);
-    out.extend(labels);
-    out.extend(notices(swarm.nodes));
-    Explanation { lines: out, errors: latest_errors(tasks, names) }
+    out
 }
 
-/// Explains the state of a task. `service` is its service, or `null` if it has been removed.
+/// Returns the lines about a service that is not waiting for its schedule.
+fn active_lines(service: &Service, views: &[TaskView], tasks: &[&Task], swarm: &Swarm<'_>) -> Vec<String> {
+    let (name, status) = (&service.spec.name, swarm.status(service));
+    let active = tasks.iter().filter(|task| is_active(task)).count();
+    let running_views = || views.iter().filter(|view| is_active(&view.task) && is_running(&view.task));
+    let running: Vec<&Task> = running_views().map(|view| &*view.task).collect();
+    let all = match service.spec.mode {
+        ServiceMode::Replicated { replicas } => usize::try_from(replicas).unwrap_or(usize::MAX),
+        _ => active,
+    };
+    let mut out = vec![headline(service, tasks, running.len(), all, swarm.now)];
+    out.extend(scale::lines(service, &running, swarm));
+    if service.rebalance.is_some() {
+        out.push("  Its tasks are being spread over the nodes again: one moves at a time, while all others run.".to_owned());
+    }
+    out.extend(volumes::moving(service, !running.is_empty(), swarm));
+    out.extend(waiting_tasks(service, views, swarm));
+    out.extend(fit::refused_program(service, swarm));
+    out.extend(busy_tasks(&running));
+    out.extend(crate::standby::lines(service, &running, swarm));
+    out.extend(volumes::other_files(service, running_views(), swarm));
+    if !running.is_empty() {
+        out.extend(volumes::left_directories(service, swarm));
+    }
+    if active == 0 {
+        out.extend(volumes::away_files(service, swarm));
+    }
+    out.extend(volumes::own_files(service, swarm));
+    out.extend(backups::lines(status, swarm.now));
+    out.extend(data::lacks(name, &status.gaps).into_iter().map(|line| format!("  {line}")));
+    out.extend(absent_tasks(service, tasks, all.saturating_sub(active), swarm));
+    out.extend(service.update_status.as_ref().and_then(describe_update));
+    if let Some(node) = only_node(service, &running, swarm) {
+        out.push(format!(
+            "All tasks run on {}. To distribute them again: skep service update --force {name}",
+            swarm.name(node)
+        ));
+    }
+    if running.len() < all.max(active) {
+        out.extend(unavailable_nodes(swarm));
+    }
+    out
+}
+
+/// Explains the state of a service. `views` are its tasks.
 #[must_use]
-pub fn task(task: &Value, service: &Value, swarm: Swarm<'_>, names: &Names, now: Moment) -> Explanation {
-    let task_name = name(task, names);
-    let err = text(task, "/Status/Err");
-    let state = text(task, "/Status/State");
+pub fn service(service: &Service, views: &[TaskView], swarm: &Swarm<'_>) -> Explanation {
+    let tasks: Vec<&Task> = views.iter().map(|view| &*view.task).collect();
+    let (schedule, labels) = (schedule::lines(service, swarm.now), labels::lines(service));
+    let lines = match schedule::is_idle(service) {
+        true => [schedule, Vec::from_iter(schedule::without_node(service, swarm)), labels].concat(),
+        false => [active_lines(service, views, &tasks, swarm), schedule, labels, notices_of(swarm)].concat(),
+    };
+    Explanation {
+        name: service.spec.name.clone(),
+        lines,
+        errors: latest_errors(&tasks, swarm),
+        data: swarm.data.problems_of(service.id).into_iter().map(data::problem).collect(),
+        starting: starting(views),
+        has_host_names: service.spec.labels.contains_key(skep_options::hosts::HOST) || !service.spec.traefik.is_empty(),
+        ..Explanation::default()
+    }
+}
+
+/// Explains the state of a task. `service` is its service with all tasks, unless that has been removed.
+#[must_use]
+pub fn task(view: &TaskView, service: Option<(&Service, &[TaskView])>, swarm: &Swarm<'_>) -> Explanation {
+    let (task, name) = (&*view.task, view.task.name());
     let mut lines = Vec::new();
     if is_active(task) {
-        lines.push(format!("{task_name} is {}.", describe_state(task, names)));
-        if is_waiting(task) {
-            lines.extend(missing(task, service, swarm, names));
+        lines.push(format!("{name} is {}.", describe_state(task, swarm)));
+        match service {
+            Some((service, own)) if is_waiting(task) => lines.extend(missing(view, service, own, swarm)),
+            Some((service, _)) if is_running(task) => lines.extend(volumes::other_files(service, [view].into_iter(), swarm)),
+            _ => {}
         }
-        if state == "running" {
-            lines.extend(volumes::other_files(service, &[task], swarm.nodes, names, now));
+        if !is_running(task) {
+            lines.extend(unavailable_nodes(swarm));
         }
-        if state != "running" {
-            lines.extend(unavailable_nodes(swarm.nodes).into_iter().map(|l| format!("{l}.")));
-        }
-    } else if state == "running" {
-        lines.push(format!("{task_name} is being stopped."));
+    } else if is_running(task) {
+        lines.push(format!("{name} is being stopped."));
     } else {
-        let when = ago(text(task, "/Status/Timestamp"), now);
-        let because = if err.is_empty() { String::new() } else { format!(": {err}") };
-        let code = task.pointer("/Status/ContainerStatus/ExitCode").and_then(Value::as_i64).filter(|c| *c != 0);
-        let code = code.map(|c| format!(" Exit code: {c}.")).unwrap_or_default();
-        lines.push(format!("{task_name} has ended: {state}, {when}{because}.{code}"));
+        let (state, when) = (task.status.state.as_str(), ago(task.status.timestamp, swarm.now));
+        let code = task.status.container.as_ref().map(|container| container.exit_code).filter(|code| *code != 0);
+        let code = code.map(|code| format!(" Exit code: {code}.")).unwrap_or_default();
+        lines.push(format!("{name} has ended: {state}, {when}{}.{code}", because(task)));
     }
-    Explanation { lines, errors: Vec::new() }
+    Explanation { kind: Explained::Task, name, lines, starting: starting(std::slice::from_ref(view)), ..Explanation::default() }
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use skep_types::object::ContainerStatus;
+    use skep_types::spec::RestartPolicy;
 
     use super::*;
+    use crate::testing::{at, down, explain, node, service, swarm, task, views, with_error};
 
     /// Two days after the tasks' timestamps.
-    const NOW: Moment = 1_578_009_600_000_000_000;
+    fn now() -> Time {
+        at("2020-01-03T00:00:00Z")
+    }
 
-    fn task(slot: u64, desired: &str, state: &str, err: &str) -> Value {
-        json!({"ServiceID": "s", "Slot": slot, "NodeID": "n", "DesiredState": desired, "Status": {"State": state, "Err": err, "Timestamp": "2020-01-01T00:00:00Z"}})
+    fn failed(service: &Service, slot: u64) -> Task {
+        with_error(task(service, slot, "n", TaskState::Failed), "task: non-zero exit (1)")
     }
 
     #[test]
     fn pending_tasks_are_listed_with_their_reason() {
-        let service = json!({"Spec": {"Name": "web", "Mode": {"Replicated": {"Replicas": 3}}}});
-        let tasks = [
-            task(1, "running", "running", ""),
-            task(2, "running", "pending", "no suitable node (insufficient resources on 2 nodes)"),
-            task(3, "running", "pending", "no suitable node (insufficient resources on 2 nodes)"),
-            task(1, "shutdown", "failed", "task: non-zero exit (1)"),
-            task(1, "shutdown", "failed", "task: non-zero exit (1)"),
-        ];
-        let nodes =
-            [json!({"Description": {"Hostname": "w2"}, "Status": {"State": "down"}, "Spec": {"Availability": "active"}})];
-        let explain = |service: &Value, tasks: &[Value]| {
-            super::service(service, tasks, Swarm { nodes: &nodes, tasks: &[] }, &Names::default(), NOW).text(NOW)
-        };
-        let output = explain(&service, &tasks);
+        let web = service("web", 3);
+        let reason = "no suitable node (insufficient resources on 2 nodes)";
+        let pending = |slot| with_error(task(&web, slot, "", TaskState::Pending), reason);
+        let tasks = [task(&web, 1, "n", TaskState::Running), pending(2), pending(3), failed(&web, 1), failed(&web, 1)];
+        let nodes = [node("n"), down("w2")];
+        let output = explain(&web, &tasks, &swarm(&nodes, now()));
         assert!(
-            output.starts_with(
-                "web: 1 of 3 tasks running.\n  s.2, s.3: waiting for a node: no suitable node (insufficient resources on 2 nodes)\n"
-            ),
+            output.starts_with(&format!("web: 1 of 3 tasks running.\n  web.2, web.3: waiting for a node: {reason}\n")),
             "{output}"
         );
         assert!(output.contains("Nodes that are not ready: w2."), "{output}");
         assert!(output.contains("task: non-zero exit (1) (2 times)"), "{output}");
-        assert!(output.contains("  s.1 failed on n, 2 days ago: task"), "{output}");
-        let calm = explain(&json!({"Spec": {"Name": "web", "Mode": {"Replicated": {"Replicas": 1}}}}), &tasks[..1]);
-        assert_eq!(calm, "web: 1 of 1 tasks running.\n");
+        assert!(output.contains("  web.1 failed on n, 2 days ago: task"), "{output}");
+        assert_eq!(explain(&service("web", 1), &tasks[..1], &swarm(&nodes, now())), "web: 1 of 1 tasks running.\n");
     }
 
     #[test]
     fn task_that_waits_for_its_volume_names_the_next_step() {
-        let service = json!({"ID": "s", "Spec": {"Name": "db", "Mode": {"Replicated": {"Replicas": 1}}}});
-        let names = Names::new([("s".to_owned(), "db".to_owned())], &[]);
-        let explain = |reason: &str| {
-            let tasks = [task(1, "ready", "pending", reason)];
-            super::service(&service, &tasks, Swarm::default(), &names, NOW).text(NOW)
-        };
+        let db = service("db", 1);
+        let explain =
+            |reason: &str| explain(&db, &[with_error(task(&db, 1, "", TaskState::Pending), reason)], &swarm(&[], now()));
         let reason = "waiting for node1, which has its volume pg and is down";
         let update = "skep service update --label-add skep.volume.wait";
         assert_eq!(
@@ -396,47 +435,37 @@ mod tests {
 
     #[test]
     fn tasks_on_a_single_node_are_mentioned() {
-        let mut service = json!({"Spec": {"Name": "web", "Mode": {"Replicated": {"Replicas": 3}}}});
-        let tasks = [1, 2, 3].map(|slot| task(slot, "running", "running", ""));
-        let node = |id: &str| json!({"ID": id, "Description": {"Hostname": id}, "Status": {"State": "ready"}, "Spec": {"Availability": "active"}});
+        let mut web = service("web", 3);
+        let tasks = [1, 2, 3].map(|slot| task(&web, slot, "n", TaskState::Running));
         let nodes = [node("n"), node("m")];
-        let explain = |service: &Value, nodes: &[Value]| {
-            super::service(service, &tasks, Swarm { nodes, tasks: &[] }, &Names::default(), NOW).text(NOW)
-        };
-        assert!(
-            explain(&service, &nodes)
-                .ends_with("All tasks run on n. To distribute them again: skep service update --force web\n")
-        );
-        assert_eq!(explain(&service, &nodes[..1]), "web: 3 of 3 tasks running.\n");
-        service["Spec"]["TaskTemplate"]["Placement"]["Constraints"] = json!(["node.id==n"]);
-        assert_eq!(explain(&service, &nodes), "web: 3 of 3 tasks running.\n");
+        let advice = "All tasks run on n. To distribute them again: skep service update --force web\n";
+        assert!(explain(&web, &tasks, &swarm(&nodes, now())).ends_with(advice));
+        assert_eq!(explain(&web, &tasks, &swarm(&nodes[..1], now())), "web: 3 of 3 tasks running.\n");
+        web.spec.task.placement.constraints = vec!["node.id==n".to_owned()];
+        assert_eq!(explain(&web, &tasks, &swarm(&nodes, now())), "web: 3 of 3 tasks running.\n");
     }
 
     #[test]
     fn tasks_that_exceed_restart_policy_are_explained() {
-        let mut service = json!({"Spec": {"Name": "web", "Mode": {"Replicated": {"Replicas": 3}}}});
-        service["Spec"]["TaskTemplate"]["RestartPolicy"] = json!({"Condition": "on-failure", "MaxAttempts": 2});
-        let tasks = [
-            task(1, "shutdown", "failed", "task: non-zero exit (1)"),
-            task(1, "shutdown", "failed", "task: non-zero exit (1)"),
-            task(2, "running", "running", ""),
-            task(2, "shutdown", "failed", "task: non-zero exit (1)"),
-        ];
-        let output = super::service(&service, &tasks, Swarm::default(), &Names::default(), NOW).text(NOW);
-        let expected = "web: 1 of 3 tasks running.\n  s.1: ended; the restart policy (on-failure, at most 2 attempts) does not allow another attempt\n  \
+        let mut web = service("web", 3);
+        let policy = RestartPolicy { condition: RestartCondition::OnFailure, max_attempts: 2, ..RestartPolicy::default() };
+        web.spec.task.restart = Some(policy);
+        let tasks = [failed(&web, 1), failed(&web, 1), task(&web, 2, "n", TaskState::Running), failed(&web, 2)];
+        let output = explain(&web, &tasks, &swarm(&[], now()));
+        let expected = "web: 1 of 3 tasks running.\n  web.1: ended; the restart policy (on-failure, at most 2 attempts) does not allow another attempt\n  \
                     1 more task will be created\n";
         assert!(output.starts_with(expected), "{output}");
     }
 
     #[test]
     fn ended_task_reports_exit_code() {
-        let mut t = task(1, "shutdown", "failed", "task: non-zero exit (3)");
-        t["Status"]["ContainerStatus"] = json!({"ExitCode": 3});
-        let explain = |t: &Value| super::task(t, &Value::Null, Swarm::default(), &Names::default(), NOW).text(NOW);
-        let output = explain(&t);
-        assert!(output.starts_with("s.1 has ended: failed, ") && output.ends_with("Exit code: 3.\n"), "{output}");
-        assert!(output.contains("failed, 2 days ago: task"), "{output}");
-        let preparing = explain(&task(1, "running", "preparing", ""));
-        assert!(preparing.contains("is preparing image, networks and volumes on n"), "{preparing}");
+        let (web, nodes) = (service("web", 1), [node("n")]);
+        let explain = |task: Task| super::task(&views(&web, &[task])[0], None, &swarm(&nodes, now()));
+        let mut ended = failed(&web, 1);
+        ended.status.container = Some(ContainerStatus { exit_code: 3, ..ContainerStatus::default() });
+        assert_eq!(explain(ended).lines, ["web.1 has ended: failed, 2 days ago: task: non-zero exit (1). Exit code: 3."]);
+        let preparing = explain(task(&web, 1, "n", TaskState::Preparing));
+        assert_eq!(preparing.lines, ["web.1 is preparing image, networks and volumes on n."]);
+        assert_eq!(preparing.starting.len(), 1);
     }
 }

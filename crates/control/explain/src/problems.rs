@@ -1,151 +1,159 @@
 //! The present problems of a swarm: services that do not run as they should, and nodes that others cannot use.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
 
-use serde_json::Value;
-use skep_own_api::volumes::SwarmVolume;
-use skep_units::date::{Moment, parse};
+use skep_own_api::why::{Explained, Explanation};
+use skep_plan::status::SlotStatus;
+use skep_types::ServiceId;
+use skep_types::control::{NodeView, ServiceTaskCounts, TaskView};
+use skep_types::object::{NodeState, Service, Task, TaskState, UpdateState};
+use skep_types::spec::ServiceMode;
 
 use crate::describe::unavailable_nodes;
-use crate::many::{grouped, listed};
-use crate::{Explanation, Names, Swarm, backups, is_active, labels, notices, scale, schedule, service, standby, text};
+use crate::many::{grouped, listed, notices_of};
+use crate::{Swarm, has_failed, is_active, is_running, is_waiting, labels, scale, schedule, volumes};
 
-/// Time for which a task may start without being a problem, in nanoseconds.
-const PATIENCE: Moment = 3_000_000_000;
-/// A service whose tasks have failed at least twice in this time is a problem, even if they run at present. In nanoseconds.
-const PROBATION: Moment = 60_000_000_000;
+/// Time for which a task may start without being a problem.
+const PATIENCE: Duration = Duration::from_secs(3);
+/// A service whose tasks have failed at least twice in this time is a problem, even if they run at present.
+const PROBATION: Duration = Duration::from_secs(60);
 
-/// Returns the age of a task's state.
-fn age(task: &Value, now: Moment) -> Moment {
-    parse(text(task, "/Status/Timestamp")).map_or(0, |since| now - since)
-}
+type Counts = BTreeMap<ServiceId, ServiceTaskCounts>;
 
-/// True if the managers have found no node for a task.
-fn has_no_node(task: &Value) -> bool {
-    text(task, "/Status/State") == "pending" && !text(task, "/Status/Err").is_empty()
-}
-
-/// True if a job without a schedule has a failed task that no other one has followed. `tasks` may lack the running and completed ones.
-fn is_failed_job(service: &Value, tasks: &[&Value]) -> bool {
-    if !crate::is_job(&service["Spec"]) || service["Schedule"].is_object() {
+/// True if a job without a schedule has a failed task that no other one has followed.
+fn is_failed_job(service: &Service, tasks: &[&Task], completed: u64) -> bool {
+    let is_complete =
+        matches!(service.spec.mode, ServiceMode::ReplicatedJob { total_completions, .. } if completed >= total_completions);
+    if !service.spec.mode.is_job() || service.schedule.is_some() || is_complete {
         return false;
     }
-    let total = service["Spec"]["Mode"]["ReplicatedJob"]["TotalCompletions"].as_u64();
-    if total.is_some_and(|total| service["ServiceStatus"]["CompletedTasks"].as_u64() >= Some(total)) {
-        return false;
-    }
-    let is_global = service["Spec"]["Mode"].get("GlobalJob").is_some();
-    let mut failed = BTreeSet::new();
-    let mut followed = BTreeSet::new();
-    for task in tasks.iter().filter(|task| task["JobIteration"] == service["JobStatus"]["JobIteration"]) {
-        let slot = task[if is_global { "NodeID" } else { "Slot" }].to_string();
-        match text(task, "/Status/State") {
-            "failed" | "rejected" => _ = failed.insert(slot),
-            state if state == "complete" || is_active(task) => _ = followed.insert(slot),
-            _ => {}
-        }
-    }
-    !failed.is_subset(&followed)
+    let current = || tasks.iter().filter(|task| task.iteration == service.iteration());
+    let followed = current().filter(|task| task.status.state == TaskState::Complete || is_active(task));
+    let followed: BTreeSet<_> = followed.map(|task| task.slot_key()).collect();
+    current().any(|task| has_failed(task) && !followed.contains(&task.slot_key()))
 }
 
-/// True if the service does not run as it should.
-fn has_problem(service: &Value, tasks: &[&Value], nodes: &[Value], now: Moment) -> bool {
-    let active: Vec<&Value> = tasks.iter().copied().filter(|task| is_active(task)).collect();
-    let (running, starting): (Vec<&Value>, Vec<&Value>) =
-        active.into_iter().partition(|task| text(task, "/Status/State") == "running");
-    let failed = |task: &&Value| matches!(text(task, "/Status/State"), "failed" | "rejected") && age(task, now) < PROBATION;
-    let replicas = service.pointer("/Spec/Mode/Replicated").map_or(0, |mode| mode["Replicas"].as_u64().unwrap_or(1));
-    let running = service["ServiceStatus"]["RunningTasks"].as_u64().unwrap_or(0).max(running.len() as u64);
-    let is_starting = starting.iter().any(|task| age(task, now) < PATIENCE);
-    text(service, "/UpdateStatus/State").ends_with("paused")
-        || starting.iter().any(|task| age(task, now) >= PATIENCE || has_no_node(task))
-        || running < replicas && !is_starting
-        || tasks.iter().copied().filter(failed).count() > 1
-        || is_failed_job(service, tasks)
+/// True if the service does not run as it should. With `counts`, the tasks may lack the running and stopped ones.
+fn has_problem(service: &Service, views: &[TaskView], counts: ServiceTaskCounts, swarm: &Swarm<'_>) -> bool {
+    let tasks: Vec<&Task> = views.iter().map(|view| &*view.task).collect();
+    let age = |task: &Task| swarm.now.since(task.status.timestamp);
+    let (running, starting): (Vec<&Task>, Vec<&Task>) =
+        tasks.iter().filter(|task| is_active(task)).partition(|task| is_running(task));
+    let update = service.update_status.as_ref().map(|update| update.state);
+    matches!(update, Some(UpdateState::Paused | UpdateState::RollbackPaused))
+        || starting.iter().any(|task| age(task) >= PATIENCE || is_waiting(task))
+        || counts.running.max(running.len() as u64) < service.spec.mode.replicas() && starting.is_empty()
+        || tasks.iter().filter(|task| has_failed(task) && age(task) < PROBATION).count() > 1
+        || is_failed_job(service, &tasks, counts.completed)
         || schedule::has_failed(service)
-        || schedule::is_stuck(service)
-        || schedule::without_node(service, nodes).is_some()
+        || schedule::without_node(service, swarm).is_some()
         || !labels::lines(service).is_empty()
-        || backups::has_failed(service)
-        || standby::has_failed(service)
-        || scale::has_failed(service, now)
+        || swarm.status(service).has_failed()
+        || scale::has_failed(service, swarm.now)
 }
 
-/// Returns the services that do not run as they should. For those with a `ServiceStatus`, `tasks` may lack the running and stopped ones.
+/// Returns the services that do not run as they should. `tasks` may lack the running and stopped ones.
 #[must_use]
-pub fn troubled(mut services: Vec<Value>, tasks: &[Value], nodes: &[Value], now: Moment) -> Vec<Value> {
-    let by_service = grouped(tasks, "ServiceID");
-    services
-        .retain(|service| has_problem(service, by_service.get(text(service, "/ID")).map_or(&[], Vec::as_slice), nodes, now));
-    services
+pub fn troubled(services: &[Arc<Service>], tasks: &[TaskView], counts: &Counts, swarm: &Swarm<'_>) -> Vec<Arc<Service>> {
+    let by_service = grouped(tasks, |task| task.service);
+    let is_troubled = |service: &&Arc<Service>| {
+        let own = by_service.get(&service.id).map_or(&[][..], Vec::as_slice);
+        has_problem(service, own, counts.get(&service.id).copied().unwrap_or_default(), swarm)
+    };
+    services.iter().filter(is_troubled).cloned().collect()
+}
+
+/// The findings about a swarm that concern all of its services.
+#[derive(Debug)]
+pub struct Summary {
+    /// The answer if there is no problem.
+    pub all_clear: String,
+    /// Warnings.
+    pub notes: Vec<String>,
+}
+
+impl Summary {
+    /// Returns those for all services.
+    #[must_use]
+    pub fn of(services: &[Arc<Service>], counts: &Counts, swarm: &Swarm<'_>) -> Self {
+        let named = |fits: &dyn Fn(&Service) -> bool| {
+            let names: Vec<String> = services.iter().filter(|one| fits(one)).map(|one| one.spec.name.clone()).collect();
+            Some((listed(&names), names.first()?.clone()))
+        };
+        let without_standby = named(&|service| swarm.status(service).slots.iter().any(SlotStatus::is_exposed));
+        let without_backups = named(&|service| swarm.status(service).gaps.no_backups.is_some());
+        // Such a service has no task that could show it.
+        let without_files = named(&|service| {
+            service.spec.mode.is_stopped() && !volumes::away(service, swarm, |node| node.state == NodeState::Down).is_empty()
+        });
+        let notes = [
+            lost_workers(swarm),
+            without_standby.map(|(all, first)| {
+                format!("Services without the standby that they should have: {all}. For the cause: skep why {first}")
+            }),
+            without_backups.map(|(all, first)| {
+                format!(
+                    "Services without backups: {all}. For the cause: skep why {first}. If their files do not matter, add the label \
+                     skep.backup=off"
+                )
+            }),
+            without_files.map(|(all, first)| {
+                format!(
+                    "Stopped or sleeping services with a volume on a node that is down or removed: {all}. For details: skep why {first}"
+                )
+            }),
+        ];
+        Self { all_clear: all_clear(services, counts, swarm.views.len()), notes: notes.into_iter().flatten().collect() }
+    }
 }
 
 /// Returns the answer for a swarm without problems. A task that has only begun to start is not a problem yet, but it does not run either.
-/// The services need their `ServiceStatus`.
-#[must_use]
-pub fn all_clear(services: &[Value], nodes: usize) -> String {
-    let is_starting = |service: &&Value| {
-        let count = |key: &str| service["ServiceStatus"][key].as_u64().unwrap_or(0);
-        !crate::is_job(&service["Spec"]) && count("RunningTasks") < count("DesiredTasks")
+fn all_clear(services: &[Arc<Service>], counts: &Counts, nodes: usize) -> String {
+    let is_starting = |service: &&Arc<Service>| {
+        let counts = counts.get(&service.id).copied().unwrap_or_default();
+        counts.running < if service.spec.mode == ServiceMode::Global { counts.desired } else { service.spec.mode.replicas() }
     };
-    let starting: Vec<&str> = services.iter().filter(is_starting).map(|service| text(service, "/Spec/Name")).collect();
+    let starting: Vec<&str> = services.iter().filter(is_starting).map(|service| service.spec.name.as_str()).collect();
     match starting[..] {
         [] => {
-            let idle = services.iter().filter(|service| has_no_replicas(service)).count();
+            let idle = services.iter().filter(|service| service.spec.mode.is_stopped()).count();
             let others = if idle > 0 { format!(" or are stopped or asleep ({idle})") } else { String::new() };
-            format!("No problems: all services run ({}){others}, and all nodes are ready ({nodes}).\n", services.len() - idle)
+            format!("No problems: all services run ({}){others}, and all nodes are ready ({nodes}).", services.len() - idle)
         }
-        [name] => format!("No problems so far, but tasks of {name} are still starting.\n"),
-        _ => {
-            format!("No problems so far, but tasks of {} services are still starting: see `skep service ls`.\n", starting.len())
-        }
+        [name] => format!("No problems so far, but tasks of {name} are still starting."),
+        _ => format!("No problems so far, but tasks of {} services are still starting: see `skep service ls`.", starting.len()),
     }
 }
 
-/// True for a service that is stopped or asleep.
-#[must_use]
-pub fn has_no_replicas(service: &Value) -> bool {
-    service["Spec"]["Mode"]["Replicated"]["Replicas"] == 0
+/// Returns the advice for a swarm whose only manager hears from no worker. Workers know no other way to it than its last address.
+fn lost_workers(swarm: &Swarm<'_>) -> Option<String> {
+    let (managers, workers): (Vec<_>, Vec<_>) = swarm.nodes().partition(|node| node.manager.is_some());
+    let [manager] = managers[..] else { return None };
+    let (name, addr) = (&manager.description.hostname, &manager.manager.as_ref()?.addr);
+    (!workers.is_empty() && workers.iter().all(|node| node.state == NodeState::Down)).then(|| {
+        format!("No worker reaches {name}. If they are running and its address has changed, run `skep swarm renew {addr}` on each of them.")
+    })
 }
 
-/// Names the stopped and sleeping services whose next task would not reach its files. They have no task that could show it.
+/// Explains the problems of some services, each with its latest error only, and then those of the nodes. `tasks` are all tasks of these
+/// services.
 #[must_use]
-pub fn without_files(services: &[Value], volumes: &[SwarmVolume], nodes: &[Value]) -> Option<String> {
-    let present: BTreeSet<&str> =
-        nodes.iter().filter(|node| node["Status"]["State"] != "down").map(|node| text(node, "/ID")).collect();
-    let away = volumes.iter().filter(|volume| !present.contains(volume.node_id.as_str()));
-    let users: BTreeSet<&str> = away.flat_map(|volume| &volume.services).map(String::as_str).collect();
-    let idle = services.iter().filter(|service| has_no_replicas(service)).map(|service| text(service, "/Spec/Name"));
-    let names: Vec<String> = idle.filter(|name| users.contains(name)).map(str::to_owned).collect();
-    let first = names.first()?;
-    let names = listed(&names);
-    Some(format!(
-        "Stopped or sleeping services with a volume on a node that is down or removed: {names}. For details: skep why {first}"
-    ))
-}
-
-/// Explains the problems of the nodes and of some services, each with its latest error only. `swarm` needs the tasks of these services.
-#[must_use]
-pub fn problems(services: &[Value], swarm: Swarm<'_>, names: &Names, now: Moment) -> Vec<Explanation> {
-    let mut nodes: Vec<String> = unavailable_nodes(swarm.nodes).into_iter().map(|line| format!("{line}.")).collect();
-    nodes.extend(notices(swarm.nodes));
-    let is_lost =
-        |node: &&Value| text(node, "/ManagerStatus/Reachability") == "unreachable" && text(node, "/Status/State") == "ready";
-    nodes.extend(swarm.nodes.iter().filter(is_lost).map(|node| {
-        let name = names.node(text(node, "/ID"));
-        match text(node, "/Status/Message") {
-            "" => format!("The other managers cannot reach {name}."),
-            // A manager with a full disk is reachable, but stores nothing.
-            _ => format!("Manager {name} does not store the leader's changes, so it does not count for the quorum."),
-        }
+pub fn problems(services: &[Arc<Service>], tasks: &[TaskView], swarm: &Swarm<'_>) -> Vec<Explanation> {
+    let mut nodes = [unavailable_nodes(swarm), notices_of(swarm)].concat();
+    let is_lost = |view: &&NodeView| view.health.is_some_and(|health| !health.reachable) && view.node.state == NodeState::Ready;
+    nodes.extend(swarm.views.iter().filter(is_lost).map(|NodeView { node, .. }| match node.message.is_empty() {
+        true => format!("The other managers cannot reach {}.", node.name()),
+        // A manager with a full disk is reachable, but stores nothing.
+        false => format!("Manager {} does not store the leader's changes, so it does not count for the quorum.", node.name()),
     }));
     let mut found = Vec::new();
-    let by_service = grouped(swarm.tasks, "ServiceID");
-    for object in services {
-        let own = by_service.get(text(object, "/ID")).map_or(&[][..], Vec::as_slice);
-        if has_problem(object, own, swarm.nodes, now) {
-            let own: Vec<Value> = own.iter().copied().cloned().collect();
-            let mut explanation = service(object, &own, swarm, names, now);
+    let by_service = grouped(tasks, |task| task.service);
+    for service in services {
+        let own = by_service.get(&service.id).map_or(&[][..], Vec::as_slice);
+        if has_problem(service, own, ServiceTaskCounts::default(), swarm) {
+            let mut explanation = crate::service(service, own, swarm);
             // They are the same for all services.
             explanation.lines.retain(|line| !nodes.contains(line));
             explanation.errors.truncate(1);
@@ -153,43 +161,57 @@ pub fn problems(services: &[Value], swarm: Swarm<'_>, names: &Names, now: Moment
         }
     }
     if !nodes.is_empty() {
-        found.push(Explanation { lines: nodes, errors: Vec::new() });
+        found.push(Explanation { kind: Explained::Node, lines: nodes, ..Explanation::default() });
     }
     found
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use skep_types::Time;
+    use skep_types::scale::{ScaleNote, ScaleStatus};
+    use skep_types::stamp::{ClaimedFiles, VolumeClaim};
+    use skep_types::volume_record::VolumeRecord;
 
     use super::*;
+    use crate::standby::tests::{current, lacking, wanting};
+    use crate::testing::{
+        self, at, data, down, job, manager, node, node_id, node_with, service, service_in, swarm, views, with_error,
+    };
 
-    /// One minute after the tasks' timestamps.
-    const NOW: Moment = 1_577_836_860_000_000_000;
+    /// One minute after the first tasks' timestamps.
+    fn now() -> Time {
+        at("2020-01-01T00:01:00Z")
+    }
 
-    fn task(service: &str, slot: u64, state: &str, time: &str) -> Value {
-        let desired = if state == "failed" { "shutdown" } else { "running" };
-        json!({"ServiceID": service, "Slot": slot, "DesiredState": desired,
-               "Status": {"State": state, "Err": if state == "failed" { "exit 1" } else { "" }, "Timestamp": format!("2020-01-01T00:{time}Z")}})
+    fn task(service: &Service, state: TaskState, second: u64) -> Task {
+        let mut task = testing::task(service, 1, "", state);
+        task.status.timestamp = task.status.timestamp.after(Duration::from_secs(second));
+        if state == TaskState::Failed { with_error(task, "exit 1") } else { task }
+    }
+
+    fn running(services: &[Arc<Service>]) -> Counts {
+        services.iter().map(|service| (service.id, ServiceTaskCounts { running: 1, desired: 1, completed: 0 })).collect()
+    }
+
+    fn is_troubled(service: &Service, tasks: &[Task], now: Time) -> bool {
+        has_problem(service, &views(service, tasks), ServiceTaskCounts::default(), &swarm(&[], now))
     }
 
     #[test]
     fn only_services_with_problems_are_explained() {
-        let service =
-            |id: &str, replicas: u64| json!({"ID": id, "Spec": {"Name": id, "Mode": {"Replicated": {"Replicas": replicas}}}});
-        let services = ["fine", "waits", "crashes", "starts", "missing"].map(|id| service(id, 1));
+        let all = ["fine", "waits", "crashes", "starts", "missing"].map(|name| Arc::new(service(name, 1)));
+        let [fine, waits, crashes, starts, _] = &all;
         let tasks = [
-            task("fine", 1, "running", "00:00"),
-            task("waits", 1, "preparing", "00:00"),
-            task("crashes", 1, "running", "00:59"),
-            task("crashes", 1, "failed", "00:50"),
-            task("crashes", 1, "failed", "00:40"),
-            task("starts", 1, "preparing", "00:59"),
+            task(fine, TaskState::Running, 0),
+            task(waits, TaskState::Preparing, 0),
+            task(crashes, TaskState::Running, 59),
+            task(crashes, TaskState::Failed, 50),
+            task(crashes, TaskState::Failed, 40),
+            task(starts, TaskState::Preparing, 59),
         ];
-        let nodes =
-            [json!({"Description": {"Hostname": "w2"}, "Status": {"State": "down"}, "Spec": {"Availability": "active"}})];
-        let names = Names::new(services.iter().map(|s| (text(s, "/ID").to_owned(), text(s, "/ID").to_owned())), &nodes);
-        let found = problems(&services, Swarm { nodes: &nodes, tasks: &tasks }, &names, NOW);
+        let tasks = views(fine, &tasks);
+        let found = problems(&all, &tasks, &swarm(&[down("w2")], now()));
         let first: Vec<&str> = found.iter().map(|explanation| explanation.lines[0].as_str()).collect();
         assert_eq!(
             first,
@@ -200,91 +222,112 @@ mod tests {
                 "Nodes that are not ready: w2."
             ]
         );
-        let mut counted = services.to_vec();
-        for running in [0, 2] {
-            counted[running]["ServiceStatus"] = json!({"RunningTasks": 1});
-        }
-        let few: Vec<Value> = tasks.iter().filter(|task| task["Status"]["State"] != "running").cloned().collect();
-        assert!(
-            troubled(counted, &few, &[], NOW).iter().map(|service| text(service, "/ID")).eq(["waits", "crashes", "missing"])
-        );
+        let few: Vec<TaskView> = tasks.iter().filter(|view| !is_running(&view.task)).cloned().collect();
+        let some = troubled(&all, &few, &running(&[fine.clone(), crashes.clone()]), &swarm(&[], now()));
+        assert!(some.iter().map(|service| &service.spec.name).eq(["waits", "crashes", "missing"]));
         assert_eq!(found[1].errors[0].count, 2);
-        assert_eq!(problems(&services[..1], Swarm { nodes: &[], tasks: &tasks }, &names, NOW), []);
+        assert_eq!(problems(&all[..1], &tasks, &swarm(&[], now())), []);
     }
 
     #[test]
     fn stopped_service_does_not_run_and_needs_its_files() {
-        let service =
-            |name: &str, replicas: u64| json!({"Spec": {"Name": name, "Mode": {"Replicated": {"Replicas": replicas}}}});
-        let services = [service("db", 0), service("web", 1)];
-        assert!(all_clear(&services, 1).starts_with("No problems: all services run (1) or are stopped or asleep (1), and"));
-        let volumes =
-            [SwarmVolume { node_id: "a".into(), services: vec!["db".into(), "web".into()], ..SwarmVolume::default() }];
-        let with = |id: &str, state: &str| without_files(&services, &volumes, &[json!({"ID": id, "Status": {"State": state}})]);
-        assert_eq!(with("a", "ready"), None);
-        for line in [with("a", "down"), with("b", "ready")] {
-            assert!(line.is_some_and(|line| line.ends_with("removed: db. For details: skep why db")));
+        let services = [service("db", 0), service("web", 1)].map(|mut service| {
+            service.spec.task.container.mounts = vec![testing::volume("pg")];
+            Arc::new(service)
+        });
+        let counts = running(&services[1..]);
+        assert!(
+            all_clear(&services, &counts, 1).starts_with("No problems: all services run (1) or are stopped or asleep (1), and")
+        );
+        let claim = VolumeClaim { name: "pg".to_owned(), generation: 1, files: ClaimedFiles::Any };
+        let records = [VolumeRecord::new(claim, node_id("a"), Time(1))];
+        let holder =
+            |state| [node_with("a", |node| (node.state, node.volumes) = (state, [("pg".into(), records[0].clone())].into()))];
+        let notes = |nodes: &[NodeView], lost: &[VolumeRecord]| {
+            let mut swarm = swarm(nodes, now());
+            swarm.lost_volumes = lost;
+            Summary::of(&services, &counts, &swarm).notes
+        };
+        assert_eq!(notes(&holder(NodeState::Ready), &[]), [""; 0]);
+        for lines in [notes(&holder(NodeState::Down), &[]), notes(&[node("b")], &records)] {
+            assert!(lines[0].ends_with("removed: db. For details: skep why db"));
         }
     }
 
     #[test]
+    fn services_without_a_usable_standby_are_named() {
+        let services = [Arc::new(service("db", 1))];
+        let notes = |slot| Summary::of(&services, &Counts::new(), &Swarm::new(&[], &data("db", wanting(&[slot])), now())).notes;
+        let expected = ["Services without the standby that they should have: db. For the cause: skep why db"];
+        assert_eq!(notes(lacking(1)), expected);
+        assert_eq!(notes(SlotStatus { obstacle: Some("b: drained".to_owned()), ..current("a", "b") }), expected);
+        assert_eq!(notes(current("a", "b")), [""; 0]);
+    }
+
+    #[test]
+    fn only_manager_without_workers_names_their_way_back() {
+        let advice = |nodes: &[NodeView]| lost_workers(&swarm(nodes, now()));
+        assert!(
+            advice(&[manager("m", true), down("a")]).is_some_and(|advice| advice.contains("skep swarm renew 10.0.0.9:2377"))
+        );
+        assert_eq!(advice(&[manager("m", true), down("a"), node("b")]), None);
+        assert_eq!(advice(&[manager("m", true)]), None);
+    }
+
+    #[test]
     fn task_without_a_node_is_a_problem_at_once() {
-        let service = json!({"ID": "db", "Spec": {"Mode": {"Replicated": {"Replicas": 1}}}});
-        let mut pending = task("db", 1, "pending", "00:59");
-        assert!(!has_problem(&service, &[&pending], &[], NOW));
-        pending["Status"]["Err"] = "waiting for node1".into();
-        assert!(has_problem(&service, &[&pending], &[], NOW));
+        let db = service("db", 1);
+        let pending = task(&db, TaskState::Pending, 59);
+        assert!(!is_troubled(&db, std::slice::from_ref(&pending), now()));
+        assert!(is_troubled(&db, &[with_error(pending, "waiting for node1")], now()));
     }
 
     #[test]
     fn job_without_a_suitable_node_is_a_problem_before_it_is_due() {
-        let nodes = [json!({"ID": "a", "Description": {"Hostname": "a"}})];
-        let job = |host: &str| {
-            let task = json!({"Placement": {"Constraints": [format!("node.hostname=={host}")]}});
-            json!({"ID": host, "Spec": {"Name": host, "TaskTemplate": task}, "Schedule": {}})
-        };
-        let found = problems(&[job("a"), job("b")], Swarm { nodes: &nodes, tasks: &[] }, &Names::new([], &nodes), NOW);
+        let jobs = ["a", "b"].map(|host| {
+            let mut job = Service { schedule: Some(Box::default()), ..job(host) };
+            job.spec.task.placement.constraints = vec![format!("node.hostname=={host}")];
+            Arc::new(job)
+        });
+        let found = problems(&jobs, &[], &swarm(&[node("a")], now()));
         assert!(matches!(&found[..], [only] if only.lines[1].contains("no node meets its constraints")), "{found:?}");
     }
 
     #[test]
     fn failed_job_without_a_schedule_stays_a_problem() {
-        let job = json!({"ID": "j", "Spec": {"Name": "j", "Mode": {"ReplicatedJob": {"TotalCompletions": 1}}},
-                         "JobStatus": {"JobIteration": {"Index": 1}}});
-        let count = |tasks: &[(&str, u64)]| {
-            let of_job = |(state, iteration): &(&str, u64)| {
-                let mut task = task("j", 0, state, "00:00");
-                task["JobIteration"] = json!({"Index": iteration});
-                task
-            };
-            troubled(vec![job.clone()], &tasks.iter().map(of_job).collect::<Vec<_>>(), &[], NOW + 10 * PROBATION).len()
+        let mut job = job("j");
+        job.job.as_mut().unwrap().iteration = 1;
+        let with = |tasks: &[(TaskState, u64)]| {
+            let of_job = |(state, iteration): &(TaskState, u64)| Task { iteration: Some(*iteration), ..task(&job, *state, 0) };
+            is_troubled(&job, &Vec::from_iter(tasks.iter().map(of_job)), now().after(10 * PROBATION))
         };
-        assert_eq!(count(&[("complete", 0), ("failed", 1)]), 1);
-        assert_eq!(count(&[("failed", 1), ("complete", 1)]), 0);
-        assert_eq!(count(&[("failed", 1), ("running", 1)]), 0);
-        assert_eq!(count(&[("failed", 0)]), 0);
+        assert!(with(&[(TaskState::Complete, 0), (TaskState::Failed, 1)]));
+        assert!(!with(&[(TaskState::Failed, 1), (TaskState::Complete, 1)]));
+        assert!(!with(&[(TaskState::Failed, 1), (TaskState::Running, 1)]));
+        assert!(!with(&[(TaskState::Failed, 0)]));
     }
 
     #[test]
     fn starting_service_is_not_said_to_run() {
-        let service = |name: &str, mode: &str, running: u64| {
-            let status = json!({"RunningTasks": running, "DesiredTasks": 1});
-            json!({"Spec": {"Name": name, "Mode": {mode: {}}}, "ServiceStatus": status})
-        };
-        let settled = [service("web", "Replicated", 1), service("cron", "ReplicatedJob", 0)];
-        assert!(all_clear(&settled, 3).starts_with("No problems: all services run (2)"));
-        for mode in ["Replicated", "Global"] {
-            let services = [&settled[..], &[service("db", mode, 0)]].concat();
-            assert_eq!(all_clear(&services, 3), "No problems so far, but tasks of db are still starting.\n");
+        let settled = [service("web", 1), job("cron")].map(Arc::new);
+        let mut counts = running(&settled[..1]);
+        assert!(all_clear(&settled, &counts, 3).starts_with("No problems: all services run (2)"));
+        for mode in [ServiceMode::Replicated { replicas: 1 }, ServiceMode::Global] {
+            let db = Arc::new(service_in("db", mode));
+            counts.insert(db.id, ServiceTaskCounts { desired: 1, ..ServiceTaskCounts::default() });
+            let services = [&settled[..], &[db]].concat();
+            assert_eq!(all_clear(&services, &counts, 3), "No problems so far, but tasks of db are still starting.");
         }
     }
 
     #[test]
     fn autoscaling_without_readings_becomes_a_problem() {
-        let count = |reason: &str, since: &str| {
-            let note = json!({"Reason": reason, "Since": format!("2020-01-01T00:{since}Z")});
-            troubled(vec![json!({"ID": "web", "Scale": {"Note": note}})], &[], &[], NOW).len()
+        let with = |note| {
+            let scale = Some(Box::new(ScaleStatus { note: Some(note), ..ScaleStatus::default() }));
+            is_troubled(&Service { scale, ..service("web", 0) }, &[], now())
         };
-        assert_eq!([count("no-readings", "00:00"), count("no-readings", "00:30"), count("limited", "00:00")], [1, 0, 0]);
+        let blind = |since| ScaleNote::NoReadings { since: at(since), metric: String::new(), cause: String::new() };
+        let limited = ScaleNote::Limited { wanted: 2, cause: String::new() };
+        assert_eq!([blind("2020-01-01T00:00:00Z"), blind("2020-01-01T00:00:30Z"), limited].map(with), [true, false, false]);
     }
 }

@@ -2,25 +2,30 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
 use skep_types::spec::Labels;
 use skep_units::text::printable;
-
-use crate::{labels, text};
 
 /// Each report ends with this, so that an empty one is not taken for a guarantee.
 const NOT_CHECKED: &str = "Changes of behaviour are not checked. Read the upgrade steps in CHANGELOG.md.\n";
 
+/// The labels of a service.
+#[derive(Debug, Default)]
+pub struct StoredLabels {
+    /// Name of the service.
+    pub service: String,
+    /// Its labels.
+    pub labels: Labels,
+    /// The errors that its manager reports for them.
+    pub invalid: Vec<String>,
+}
+
 /// Returns the stored labels that this version does not accept.
 #[must_use]
-pub fn report(services: &[Value]) -> String {
+pub fn report(services: &[StoredLabels]) -> String {
     let mut faults = BTreeSet::new();
-    for service in services {
-        let stored = service["Spec"]["Labels"].as_object().into_iter().flatten();
-        let stored: Labels = stored.map(|(key, value)| (key.clone(), value.as_str().unwrap_or_default().to_owned())).collect();
-        let rejected = skep_options::check_service(&skep_options::without_kept(&stored, &stored)).err();
-        let errors = labels::invalid(service).map(str::to_owned).chain(rejected);
-        faults.extend(errors.map(|error| format!("{}: {error}", text(service, "/Spec/Name"))));
+    for StoredLabels { service, labels, invalid } in services {
+        let rejected = skep_options::check_service(&skep_options::without_kept(labels, labels)).err();
+        faults.extend(invalid.iter().chain(&rejected).map(|error| format!("{service}: {error}")));
     }
     if faults.is_empty() {
         return format!("This version accepts the labels of all services.\n{NOT_CHECKED}");
@@ -33,17 +38,20 @@ pub fn report(services: &[Value]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
     fn faults_of_stored_labels_are_listed_once_and_as_plain_text() {
         let unknown = "unknown service label skep.hots: did you mean skep.host?";
+        let stored = |service: &str, label| StoredLabels {
+            service: service.to_owned(),
+            labels: crate::testing::labels(&[label]),
+            invalid: Vec::new(),
+        };
         let services = [
-            json!({"Spec": {"Name": "a", "Labels": {"skep.hots": "x"}}, "InvalidLabels": [unknown]}),
-            json!({"Spec": {"Name": "b", "Labels": {"skep.rebalance": "\x1b[2J"}}}),
-            json!({"Spec": {"Name": "c", "Labels": {"skep.rebalance": "on"}}}),
+            StoredLabels { invalid: vec![unknown.to_owned()], ..stored("a", ("skep.hots", "x")) },
+            stored("b", ("skep.rebalance", "\x1b[2J")),
+            stored("c", ("skep.rebalance", "on")),
         ];
         let text = report(&services);
         let expected = [&format!("  - a: {unknown}"), "  - b: label skep.rebalance= [2J: the value must be on or off", ""];

@@ -85,10 +85,34 @@ impl VolumeStatus {
 }
 
 impl ServiceStatus {
-    /// Returns the problems of its standbys and backups, and of its data outside of recorded volumes.
-    pub fn problems(&self) -> impl Iterator<Item = &Problem> {
+    fn problems(&self) -> impl Iterator<Item = &Problem> {
         let backups = self.backups.iter().flat_map(|backups| &backups.items).flat_map(|backup| &backup.problems);
         self.slots.iter().flat_map(|slot| &slot.problems).chain(backups).chain(&self.unrecorded)
+    }
+
+    /// True if one of its standbys or backups does not work, and that is not because a user has stopped it.
+    #[must_use]
+    pub fn has_failed(&self) -> bool {
+        let is_open = |problem: &Problem| problem.needs_alert || problem.reason == Reason::BackupOnHolder;
+        self.problems().any(|problem| problem.reason.verdict() == Verdict::Failed && is_open(problem))
+    }
+}
+
+impl DataStatus {
+    /// Returns the problems of a service's volumes, and then its further ones.
+    #[must_use]
+    pub fn problems_of(&self, service: ServiceId) -> Vec<&Problem> {
+        let volumes = self.volumes.iter().filter(|volume| volume.users.contains(&service));
+        let mut all = Vec::new();
+        for problem in volumes
+            .flat_map(|volume| &volume.problems)
+            .chain(self.services.get(&service).into_iter().flat_map(ServiceStatus::problems))
+        {
+            if !all.contains(&problem) {
+                all.push(problem);
+            }
+        }
+        all
     }
 }
 

@@ -101,6 +101,7 @@ pub fn router(app: ApiState) -> Router {
         .route("/skep/v1/forecast", post(forecast::forecast))
         .route("/skep/v1/watch/all", get(watch::all))
         .route("/skep/v1/watch", get(watch::follow))
+        .route("/skep/v1/why", get(why::swarm))
         .route("/skep/v1/why/{target}", get(why::why))
         .route("/skep/v1/logs", get(page_logs::logs))
         .route("/skep/v1/events", get(swarm_events::events))

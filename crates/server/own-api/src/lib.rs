@@ -25,3 +25,4 @@ pub mod recovery;
 pub mod scale;
 pub mod swarm;
 pub mod volumes;
+pub mod why;

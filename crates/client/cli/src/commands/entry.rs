@@ -8,7 +8,6 @@ use std::io::Read;
 
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use skep_options::hosts;
 use skep_own_api::entry::{EntrySettings, EntryView, HostView, RenewalBody};
 use skep_units::date::{parse, span};
 
@@ -341,15 +340,10 @@ fn certificate_errors(status: &EntryView, now: i128) -> Vec<String> {
 }
 
 /// Explains the problems of the routes and certificates of a service. Empty if it has no host name, or no problem.
-pub(super) async fn problems_of(app: &App, service: &Value) -> String {
-    let spec = &service["Spec"];
-    let mut labels = spec["Labels"].as_object().into_iter().flat_map(|labels| labels.keys());
-    if !labels.any(|key| key == hosts::HOST || key.to_ascii_lowercase().starts_with("traefik.")) {
-        return String::new();
-    }
+pub(super) async fn problems_of(app: &App, service: &str) -> String {
     // The rest of the explanation does not depend on it.
     let Ok(mut status) = call::<EntryView>(app, None).await else { return String::new() };
-    status.hosts.retain(|host| spec["Name"] == host.service);
+    status.hosts.retain(|host| host.service == service);
     if status.hosts.is_empty() {
         return String::new();
     }

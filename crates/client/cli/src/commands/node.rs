@@ -1,5 +1,6 @@
 //! The `node` commands.
 
+mod leaving;
 mod offer;
 mod pretty;
 pub mod volumes;
@@ -15,12 +16,12 @@ use super::{FILTER, FORMAT, INSPECT_FORMAT, inspect};
 use crate::app::{App, Failure};
 use crate::client::{Client, ClientError, MAX_ATTEMPTS, RequestRefusal, escape, query};
 use crate::grammar::{Arity, Command, Matches};
-use crate::options;
 use crate::output::human::title;
 use crate::output::list::{self, List};
 use crate::output::order::ordered;
 use crate::output::{natural, print, warn};
 use crate::progress::drain;
+use crate::{objects, options};
 use volumes::{Policy, VOLUMES, may_drain};
 
 const LS: &str = "-q --quiet bool Only display IDs";
@@ -226,7 +227,9 @@ async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let format = list::raw(format, quiet, "node_id: {{.ID}}", RAW);
     List { table, quiet: "{{.ID}}", columns: COLUMNS, rows }.show(format, quiet)?;
     if !quiet {
-        notices(&nodes).iter().for_each(|notice| warn(notice));
+        let ready = nodes.iter().filter(|node| node["Status"]["State"] == "ready");
+        let messages = ready.map(|node| (objects::text(node, "/Description/Hostname"), objects::text(node, "/Status/Message")));
+        notices(messages).iter().for_each(|notice| warn(notice));
     }
     Ok(0)
 }

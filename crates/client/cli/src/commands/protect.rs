@@ -8,9 +8,9 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use base64::Engine;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use skep_explain::protection::lacks;
 use skep_options::protect::{KEEP, NO_TARGET, SECRET, SINCE, TO, ZONE, stacks_secret};
 use skep_own_api::backups::Backup;
+use skep_own_api::data::DataReport;
 use skep_own_api::recovery::RecoveryReport;
 use skep_types::migrations::PREVIOUS;
 use skep_types::path::is_system;
@@ -110,7 +110,9 @@ async fn protect(app: &App, matches: &Matches) -> Result<u8, Failure> {
         return print("This swarm is not protected\n").map(|()| 0);
     }
     let services: Vec<Value> = app.client().await?.get_as("/services").await?;
-    for line in services.iter().flat_map(|service| paths_left_out(&service["Spec"]).into_iter().chain(lacks(service))) {
+    let data: DataReport = app.unversioned().get_as("/skep/v1/swarm/data").await?;
+    let lacks = data.services.into_iter().flat_map(|service| service.lacks);
+    for line in services.iter().flat_map(|service| paths_left_out(&service["Spec"])).chain(lacks) {
         warn(&format!("WARNING: {line}"));
     }
     if to == NO_TARGET {

@@ -4,10 +4,10 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
-pub use skep_explain::{Names, name};
 
 use crate::app::Failure;
 use crate::client::{Client, escape, query};
+pub use crate::objects::{Names, name};
 use crate::options::filter;
 use crate::output::human::{ago_text, ellipsis, short_id, title};
 use crate::output::list::{self, List};
@@ -119,7 +119,7 @@ pub fn rows(tasks: &[Value], names: &Names, show: Show<'_>) -> Vec<Value> {
         if !error.is_empty() {
             error = if show.no_trunc { format!("\"{error}\"") } else { format!("\"{}\"", ellipsis(&error, MAX_ERROR)) };
         }
-        let busy = if skep_explain::is_busy(task) { " (busy)" } else { "" };
+        let busy = if crate::objects::is_busy(task) { " (busy)" } else { "" };
         out.push(json!({
             "ID": if show.no_trunc || show.quiet { id } else { short_id(&id).to_owned() },
             "Name": shown,

@@ -435,7 +435,7 @@ async fn show_addresses(
     print(&address::report(&checked, node, preview.map(|preview| preview.name.as_str())))?;
     let uncertified: BTreeSet<&str> = checked.iter().filter_map(CheckedAddress::uncertified_service).collect();
     for service in services.iter().filter(|service| uncertified.contains(text(&service["Spec"]["Name"]))) {
-        print(&super::entry::problems_of(app, service).await)?;
+        print(&super::entry::problems_of(app, text(&service["Spec"]["Name"])).await)?;
     }
     let failed: BTreeSet<&str> = checked.iter().filter_map(CheckedAddress::failed_service).collect();
     for service in failed {

@@ -131,7 +131,7 @@ pub fn state(service: &Value, tasks: &[Value], nodes: &[Value], rolling_back: bo
         return global_job(service, tasks, nodes, width);
     }
     // Docker's client waits forever for a task that has done its work.
-    let may_end = skep_explain::accepts_success(&service["Spec"]);
+    let may_end = crate::objects::accepts_success(&service["Spec"]);
     let is_done = |t: &Value| may_end && text(t, "/Status/State") == "complete";
     let counts = |t: &Value| is_done(t) || state_order(text(t, "/DesiredState")) <= RUNNING;
     let runs =

@@ -6,7 +6,7 @@ use serde_json::Value;
 use skep_cli::app::{App, Failure};
 use skep_cli::grammar::Matches;
 use skep_cli::output::print;
-use skep_explain::upgrade::report;
+use skep_explain::upgrade::{StoredLabels, report};
 use skep_units::text::printable;
 
 use super::member::{self, Members};
@@ -33,7 +33,12 @@ pub(super) async fn dry_run(app: &App, matches: &Matches) -> Result<u8, Failure>
         print(&format!("Hosts, in the order of the upgrade:\n{lines}\n"))?;
     }
     let services = members.client.get_as::<Vec<Value>>("/services").await.map_err(Failure::from);
-    let reported = services.and_then(|services| print(&report(&services)));
+    let stored = |service: &Value| StoredLabels {
+        service: service["Spec"]["Name"].as_str().unwrap_or_default().to_owned(),
+        labels: skep_cli::objects::labels(&service["Spec"]["Labels"]),
+        invalid: serde_json::from_value(service["InvalidLabels"].clone()).unwrap_or_default(),
+    };
+    let reported = services.and_then(|services| print(&report(&Vec::from_iter(services.iter().map(stored)))));
     chosen.and(reported).map(|()| 0)
 }
 

@@ -162,3 +162,46 @@ fn writable_mounts_outside_of_the_backups_are_named() {
     service.spec.labels.insert(skep_options::backup::DUMP.into(), "pg_dump".into());
     assert_eq!(Gaps::of(&service).not_backed_up, [""; 0]);
 }
+
+#[test]
+fn failed_backup_is_a_fault_unless_its_dump_needs_a_stopped_service() {
+    let mut w = Testbed::backed_up(1, "s3://b");
+    let has_failed = |w: &Testbed| status(&w.store, w.now).services[&S].has_failed();
+    assert!(!has_failed(&w));
+    let failure = Some(skep_types::backup::BackupFailure { at: w.now, text: "full".into() });
+    w.store_service(|service| service.backup.as_mut().unwrap().items.get_mut("pg").unwrap().failure = failure);
+    assert!(has_failed(&w));
+    w.store_service(|service| service.spec.mode = ServiceMode::Replicated { replicas: 0 });
+    assert!(has_failed(&w));
+    w.store_service(|service| service.spec.labels.extend(labels(&[(skep_options::backup::DUMP, "pg_dump")])));
+    assert!(!has_failed(&w));
+}
+
+#[test]
+fn only_running_services_lack_a_standby_that_no_other_user_of_their_volume_has() {
+    let mut w = Testbed::new(2);
+    (1..=2).for_each(|id| w.node(id, |node| node.addr = Some([10, 9, 0, id as u8].into())));
+    let all = [("db", "pg", "2", 1), ("dump", "pg", "2", 1), ("cache", "c", "1", 1), ("off", "o", "2", 0)];
+    for (id, (name, volume, copies, replicas)) in (S.0..).zip(all) {
+        let mut spec = ServiceSpec { name: name.into(), mode: ServiceMode::Replicated { replicas }, ..empty_spec() };
+        (spec.labels, spec.task.resources.reserve_memory) = (labels(&[(COPIES, copies)]), 2 << 20);
+        spec.task.container.mounts = vec![mount(MountKind::Volume, volume, "/data")];
+        w.service_of(ServiceId(id), spec);
+        w.settle();
+    }
+    let exposed = |w: &Testbed| -> Vec<String> {
+        let services = status(&w.store, w.now).services.into_values();
+        services.filter(|one| one.slots.iter().any(|slot| slot.is_exposed())).map(|one| one.name).collect()
+    };
+    assert_eq!(exposed(&w), ["db", "dump"]);
+    let begin = advance(&w.store, w.store.service(S).unwrap(), &StandbyReports::new(), w.now, &mut || 7).unwrap();
+    w.write(begin.ops);
+    assert_eq!(exposed(&w), [""; 0]);
+    let keeper = w.store.service(S).unwrap().standbys[0].node;
+    w.node(keeper.0, |node| node.description.memory = 1 << 20);
+    assert_eq!(exposed(&w), ["db", "dump"]);
+    let found = status(&w.store, w.now);
+    assert!(found.services[&S].slots[0].problem(Reason::StandbyUnfit).unwrap().text.contains("needs 2"));
+    w.store_service(|service| service.standbys[0].late = Some(Duration::from_secs(150)));
+    assert!(!found.services[&S].has_failed() && status(&w.store, w.now).services[&S].has_failed());
+}

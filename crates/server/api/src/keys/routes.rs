@@ -21,7 +21,7 @@ use crate::body::JsonBody;
 use crate::error::{ApiError, Handled, json_rejection};
 use crate::host::{buildkit, builds, files, image_uploads, images, network_create, networks, system};
 use crate::own::request::typed;
-use crate::own::{deploys, entry, history, stacks, swarm_images, swarm_volumes, url_check};
+use crate::own::{deploys, entry, history, stacks, swarm_images, swarm_volumes, url_check, why};
 use crate::server::admission;
 use crate::swarm::{nodes, service_logs, services, tasks};
 
@@ -47,6 +47,8 @@ pub(super) fn router(app: ApiState) -> Router {
         .route("/services/{id}/update", post(services::update))
         .route("/services/{id}/logs", get(service_logs::service))
         .route("/skep/v1/services/{id}/rebalance", post(services::rebalance))
+        .route("/skep/v1/why", get(why::swarm))
+        .route("/skep/v1/why/{target}", get(why::why))
         .route("/tasks", get(tasks::list))
         .route("/tasks/{id}", get(tasks::inspect))
         .route("/tasks/{id}/logs", get(service_logs::task))

@@ -4,20 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use axum::extract::State;
-use serde_json::Value;
-use skep_explain::SoleNodes;
+use skep_explain::{SoleNodes, Swarm};
 use skep_own_api::swarm::Failures;
-use skep_types::ServiceId;
 use skep_types::control::{ControlRequest, NodeView};
 use skep_types::forecast::ForecastRequest;
 use skep_types::object::{Node, NodeState, Service};
 use skep_types::site::EntryRequest;
 use skep_types::spec::Availability;
+use skep_types::{ServiceId, clock};
 
 use super::{entry, forecast, swarm_volumes};
 use crate::error::Handled;
 use crate::swarm::slots::FilledSlots;
-use crate::swarm::{nodes, services, standby_json};
+use crate::swarm::{nodes, services};
 use crate::{ApiState, body};
 
 /// Max nodes whose failure is simulated, managers first. The time of a simulation grows with the tasks of its node.
@@ -42,27 +41,24 @@ pub(crate) async fn failures(State(app): State<ApiState>) -> Handled {
     let relay = if has_routers { app.cluster.status().await?.tunnel.relay.map(|id| id.to_string()) } else { None };
     let entry = sole_entry(&app).await;
     let filled = FilledSlots::of_numbered(&app, &found).await?;
+    let data = app.cluster.data_status().await?;
     let describe = move || {
-        let services: Vec<Value> = found
-            .iter()
-            .map(|service| services::shown(&standby_json::with_shared(service, &filled, &found), &[], false))
-            .collect();
-        let templates = forecast::templates(&services);
+        let mounted = forecast::volumes_by_service(&found);
         let mut forecasts = BTreeMap::new();
         for (view, effects) in ready.iter().zip(&effects) {
             let mut shown = forecast::shown(effects);
-            forecast::add_volumes(&mut shown, &templates);
+            forecast::add_volumes(&mut shown, &mounted);
             forecasts.insert(view.node.id.to_string(), shown);
         }
-        let nodes: Vec<Value> = all.iter().map(nodes::with_status).collect();
+        let copied = data.volumes.iter().filter(|volume| volume.standby.as_ref().is_some_and(|slot| !slot.is_exposed()));
         let volumes = idle_volumes(
             &ready,
             &swarm_volumes::users(&found, |service| skep_explain::used_volumes(service, filled.numbers(service))),
-            &skep_explain::volumes_with_standby(&services, &nodes),
+            &copied.map(|volume| volume.name.as_str()).collect(),
         );
         let layers = ready.iter().map(|view| (view.node.id.to_string(), view.node.description.large_layers.clone())).collect();
         let sole = SoleNodes { images, relay, entry, volumes, layers };
-        let losses = skep_explain::failures(&nodes, &services, &forecasts, &sole);
+        let losses = skep_explain::failures(&Swarm::new(&all, &data, clock::now()), &found, &forecasts, &sole);
         Failures { nodes: losses, unchecked }
     };
     body::computed(describe).await

@@ -1,16 +1,18 @@
 //! `POST /skep/v1/forecast`: what a change would do to the tasks, as the managers' planner computes it. Nothing is written.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
 use axum::response::IntoResponse;
-use serde_json::Value;
 use skep_own_api::forecast::{ChangeBody, Forecast, ForecastBody, StoppedTask, TaskEffect};
 use skep_types::ServiceId;
 use skep_types::control::ControlRequest;
 use skep_types::forecast::{ForecastOutcome, ForecastRequest, ServiceChange, TaskForecast};
+use skep_types::object::Service;
 use skep_types::spec::Availability;
+use skep_types::volume::on_node;
 
 use super::request::typed;
 use crate::ApiState;
@@ -37,8 +39,7 @@ pub(crate) async fn forecast(State(app): State<ApiState>, body: JsonBody) -> Han
     }
     if leaves_node {
         let services = services::fetch(&app, ControlRequest::ListServices).await?;
-        let services: Vec<Value> = services.iter().map(|service| services::shown(service, &[], false)).collect();
-        add_volumes(&mut out, &templates(&services));
+        add_volumes(&mut out, &volumes_by_service(&services));
     }
     name_created(&mut out, &created);
     Ok(Json(out).into_response())
@@ -64,19 +65,20 @@ fn name_created(forecast: &mut Forecast, created: &BTreeMap<String, String>) {
     }
 }
 
-/// Returns the task templates of services by ID.
-pub(crate) fn templates(services: &[Value]) -> BTreeMap<String, Value> {
-    let one =
-        |service: &Value| (service["ID"].as_str().unwrap_or_default().to_owned(), service["Spec"]["TaskTemplate"].clone());
-    services.iter().map(one).collect()
+/// Returns the volumes whose files are on one node, by the ID of their service.
+pub(crate) fn volumes_by_service(services: &[Arc<Service>]) -> BTreeMap<String, Vec<String>> {
+    let of = |service: &Arc<Service>| {
+        let mut seen = BTreeSet::new();
+        let names = on_node(&service.spec.task.container).filter(|name| seen.insert(*name));
+        (service.id.to_string(), names.map(str::to_owned).collect())
+    };
+    services.iter().map(of).collect()
 }
 
-/// For each task that moves to another node, lists the volumes whose files stay on the old one. `templates` contains the task
-/// templates of the services by ID.
-pub(crate) fn add_volumes(forecast: &mut Forecast, templates: &BTreeMap<String, Value>) {
+/// For each task that moves to another node, lists the volumes whose files stay on the old one.
+pub(crate) fn add_volumes(forecast: &mut Forecast, by_service: &BTreeMap<String, Vec<String>>) {
     for row in forecast.moves.iter_mut().filter(|row| row.from != row.to && !row.fails_over) {
-        let template = templates.get(row.service_id());
-        row.volumes = template.into_iter().flat_map(skep_explain::local_volumes).map(str::to_owned).collect();
+        row.volumes = by_service.get(row.service_id()).cloned().unwrap_or_default();
     }
 }
 
@@ -187,7 +189,7 @@ pub(crate) fn shown(effects: &[TaskForecast]) -> Forecast {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
     use skep_types::NodeId;
 
     use super::*;
@@ -198,8 +200,7 @@ mod tests {
             {"Service": "db", "From": "a", "To": "b"}, {"Service": "db", "From": "a", "To": "a"}, {"Service": "web", "From": "a", "To": "b"},
         ]});
         let mut out: Forecast = serde_json::from_value(out).unwrap();
-        let template = json!({"ContainerSpec": {"Mounts": [{"Type": "volume", "Source": "pg", "Target": "/data"}]}});
-        add_volumes(&mut out, &[("db".to_owned(), template), ("web".to_owned(), json!({}))].into());
+        add_volumes(&mut out, &[("db".to_owned(), vec!["pg".to_owned()]), ("web".to_owned(), Vec::new())].into());
         let volumes = [0, 1, 2].map(|row| json!(out)["Moves"][row]["Volumes"].clone());
         assert_eq!(volumes, [json!(["pg"]), Value::Null, Value::Null]);
     }

@@ -73,6 +73,7 @@ const CALLS: &[(Method, &str, ViewerContent)] = &[
     // Rows for lists, which have no settings of containers.
     (Method::GET, "/skep/v1/watch/all", Unchanged),
     (Method::GET, "/skep/v1/watch", Unchanged),
+    (Method::GET, "/skep/v1/why", Hidden),
     (Method::GET, "/skep/v1/why/{target}", Hidden),
     (Method::GET, "/skep/v1/logs", Unchanged),
     (Method::GET, "/skep/v1/events", Events),

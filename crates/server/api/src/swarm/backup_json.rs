@@ -2,8 +2,6 @@
 
 use serde_json::{Map, Value, json};
 use skep_types::backup::{BackupItem, BackupSchedule};
-use skep_types::history::COMPOSE_LABEL;
-use skep_types::spec::ServiceSpec;
 
 use super::schedule_json::local;
 
@@ -42,18 +40,6 @@ pub(crate) fn shown(state: &BackupSchedule) -> Value {
         out["NextRun"] = json!(local(next));
     }
     out
-}
-
-/// Returns the warnings about the data of a service that its protection leaves out.
-pub(crate) fn warnings(spec: &ServiceSpec, service: &Value) -> Vec<String> {
-    let missing = skep_explain::not_backed_up(service).into_iter();
-    let mut all: Vec<String> = missing.map(|text| format!("not in the backups of {}: {text}", spec.name)).collect();
-    all.extend(skep_explain::first_backup(service));
-    // The plan of `skep up` names these.
-    if !spec.task.container.labels.contains_key(COMPOSE_LABEL) {
-        all.extend(skep_explain::protection::lacks(service));
-    }
-    all
 }
 
 #[cfg(test)]

@@ -95,7 +95,7 @@ pub(crate) struct ListQuery {
 }
 
 /// Returns a node with the sums over its tasks.
-pub(crate) fn with_status(view: &NodeView) -> Value {
+fn with_status(view: &NodeView) -> Value {
     let mut out = shown(view);
     out["RunningTasks"] = view.tasks.running.into();
     out["Reserved"] = json!({"NanoCPUs": view.tasks.nano_cpus, "MemoryBytes": view.tasks.memory});

@@ -1,8 +1,8 @@
 //! The schedule of a job as JSON. Docker has no such field; its clients ignore it.
 
 use serde_json::{Value, json};
-use skep_types::Time;
-use skep_types::schedule::{JobSchedule, NextRun, Run};
+use skep_types::object::Service;
+use skep_types::schedule::{JobSchedule, NextRun, Run, RunOutcome};
 use skep_units::date::split;
 
 /// Formats the local time in the zone of the schedule: `2027-03-28T03:00:00+02:00`.
@@ -40,34 +40,26 @@ pub(crate) fn schedule(schedule: &JobSchedule) -> Value {
 
 /// Ends the wait of Docker's client for a scheduled job. That client waits until the tasks of a job are complete, unless the status of an
 /// update tells it to stop. Jobs have no updates, so the field is free.
-pub(crate) fn end_wait(shown: &mut Value) {
-    if !shown["Schedule"].is_object() {
+pub(crate) fn end_wait(service: &Service, shown: &mut Value) {
+    if service.schedule.is_none() {
         return;
     }
-    let (state, message) = match skep_explain::requested_run(shown) {
-        Some("running" | "succeeded") => return,
-        Some(outcome) => ("paused", format!("the run of the job has {outcome}")),
+    let (state, message) = match skep_explain::requested_run(service) {
+        Some(RunOutcome::Running | RunOutcome::Succeeded) => return,
+        Some(outcome) => ("paused", format!("the run of the job has {}", outcome.as_str())),
         None => ("completed", "the job runs on its schedule".to_owned()),
     };
     shown["UpdateStatus"] = json!({"State": state, "Message": message});
 }
 
-/// Returns a warning that says when a job runs. Users may expect it to run at once. `shown` is the JSON of the service.
-pub(crate) fn notice(shown: &Value, now: Time) -> Option<String> {
-    // A client that waits for a current run gets its result soon. A pause is confirmed in any case.
-    let is_needed = skep_explain::is_idle(shown) || skep_explain::is_paused(shown);
-    if is_needed { skep_explain::next_run(shown, now.0.into()) } else { None }
-}
-
 #[cfg(test)]
 mod tests {
-    use skep_types::ServiceId;
-    use skep_types::object::Service;
-    use skep_types::schedule::{RunCause, RunOutcome};
+    use skep_explain::schedule_notice as notice;
+    use skep_types::schedule::RunCause;
     use skep_types::spec::{ServiceMode, ServiceSpec};
+    use skep_types::{ServiceId, Time};
 
     use super::*;
-    use crate::swarm::services;
 
     #[test]
     fn schedule_is_shown_in_local_time() {
@@ -90,9 +82,9 @@ mod tests {
 
         let spec = ServiceSpec { name: "backup".into(), mode: ServiceMode::GlobalJob, ..ServiceSpec::default() };
         let mut service = Service::new(ServiceId(1), spec, Time(1));
-        assert_eq!(notice(&services::shown(&service, &[], false), Time(1)), None);
+        assert_eq!(notice(&service, Time(1)), None);
         service.schedule = Some(Box::new(state));
-        let text = notice(&services::shown(&service, &[], false), Time(due.0 - 7_200_000_000_000)).unwrap_or_default();
+        let text = notice(&service, Time(due.0 - 7_200_000_000_000)).unwrap_or_default();
         assert_eq!(text, "backup: next run at 03:00 UTC, in 2 hours");
     }
 
@@ -103,9 +95,9 @@ mod tests {
         let spec = ServiceSpec { name: "backup".into(), mode: ServiceMode::GlobalJob, ..ServiceSpec::default() };
         let mut service = Service::new(ServiceId(1), spec, Time(1));
         service.schedule = Some(Box::new(JobSchedule { runs: vec![run], ..Default::default() }));
-        assert_eq!(notice(&services::shown(&service, &[], false), Time(2)), None);
+        assert_eq!(notice(&service, Time(2)), None);
         service.spec.labels.insert("skep.schedule.pause".to_owned(), "true".to_owned());
-        let text = notice(&services::shown(&service, &[], false), Time(2)).unwrap_or_default();
+        let text = notice(&service, Time(2)).unwrap_or_default();
         assert!(text.starts_with("backup: the schedule is paused"), "{text}");
     }
 }

@@ -35,7 +35,7 @@ use crate::schema::SERVICE_SPEC;
 const FILTERS: [&str; 5] = ["id", "label", "mode", "name", "runtime"];
 
 /// Returns the numbers of tasks of each service.
-async fn counts(app: &ApiState) -> Handled<BTreeMap<ServiceId, ServiceTaskCounts>> {
+pub(crate) async fn counts(app: &ApiState) -> Handled<BTreeMap<ServiceId, ServiceTaskCounts>> {
     match app.cluster.call(ControlRequest::CountTasks).await? {
         ControlResponse::TaskCounts(counts) => Ok(counts.into_iter().collect()),
         other => Err(unexpected(&other)),
@@ -190,8 +190,6 @@ pub(crate) async fn list(
 #[serde(rename_all = "camelCase")]
 pub(crate) struct InspectQuery {
     insert_defaults: Option<String>,
-    /// See [`standby_json::with_volumes`].
-    volumes: Option<String>,
 }
 
 pub(crate) async fn inspect(
@@ -205,12 +203,10 @@ pub(crate) async fn inspect(
     let defaults = truth(query.insert_defaults.as_ref());
     let networks = networks(&app, &found).await?;
     let service = found.first().ok_or(missing)?;
-    let show = |service: &Service| shown(service, &networks, defaults);
-    let mut out =
-        if truth(query.volumes.as_ref()) { standby_json::with_volumes(&app, service, show).await? } else { show(service) };
+    let mut out = shown(service, &networks, defaults);
     // `docker service inspect` requests the defaults, and the client's wait for a service does not.
     if !defaults && auth::user_agent(&headers).starts_with("Docker-Client/") {
-        schedule_json::end_wait(&mut out);
+        schedule_json::end_wait(service, &mut out);
     }
     Ok(Json(out).into_response())
 }
@@ -303,9 +299,8 @@ pub(crate) async fn warnings(app: &ApiState, spec: &ServiceSpec, service: impl T
         true => fetch(app, ControlRequest::GetService { target: service.to_string() }).await.unwrap_or_default(),
         false => Vec::new(),
     };
-    let json = stored.first().map(|stored| shown(stored, &[], false));
-    let schedule = json.as_ref().and_then(|json| schedule_json::notice(json, clock::now()));
-    let backups = json.iter().flat_map(|json| backup_json::warnings(spec, json));
+    let schedule = stored.first().and_then(|stored| skep_explain::schedule_notice(stored, clock::now()));
+    let backups = stored.iter().flat_map(|stored| skep_explain::backup_warnings(stored));
     let scale = stored.first().and_then(|stored| scale_json::notice(spec, stored));
     let volumes = volume_warnings(app, spec).await.unwrap_or_default();
     let all = selinux.into_iter().chain(schedule).chain(scale).chain(backups).chain(volumes);

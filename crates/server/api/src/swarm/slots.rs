@@ -20,7 +20,7 @@ pub(crate) struct FilledSlots(BTreeSet<(ServiceId, u64)>);
 
 impl FilledSlots {
     /// Reads those of some services.
-    pub(crate) async fn of(app: &ApiState, services: BTreeSet<ServiceId>) -> Handled<Self> {
+    async fn of(app: &ApiState, services: BTreeSet<ServiceId>) -> Handled<Self> {
         if services.is_empty() {
             return Ok(Self::default());
         }

@@ -121,7 +121,7 @@ pub(crate) fn shown(view: &TaskView, networks: &BTreeMap<NetworkId, Arc<Network>
 
 /// Shows the tasks that the managers have given up on a lost node as orphaned. Their last report was `running`, and clients would count
 /// them together with their replacements.
-async fn with_orphans(app: &ApiState, mut tasks: Vec<TaskView>) -> Handled<Vec<TaskView>> {
+pub(crate) async fn with_orphans(app: &ApiState, mut tasks: Vec<TaskView>) -> Handled<Vec<TaskView>> {
     let is_left = |view: &TaskView| view.task.status.state == TaskState::Running && !view.task.is_desired();
     if !tasks.iter().any(is_left) {
         return Ok(tasks);

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
-use skep_explain::slot_volumes;
 use skep_own_api::forecast::{Forecast, TaskEffect};
 use skep_own_api::volumes::{MoveBody, NodeVolume};
 use skep_types::reason::Reason;
@@ -12,6 +11,7 @@ use super::volumes::{Left, forecast};
 use crate::app::{App, Failure};
 use crate::client::query;
 use crate::commands::volume::moving;
+use crate::objects::slot_volumes;
 use crate::options::filter;
 use crate::output::human::unsigned_size;
 use crate::terminal::agrees;

@@ -4,14 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
 
 use serde_json::Value;
-use skep_explain::{Names, awaited_volumes, idle_volumes, left_volumes, tied_volumes};
 use skep_own_api::forecast::{Forecast, ForecastBody};
 use skep_own_api::volumes::SwarmVolume;
 
+use super::leaving::{awaited_volumes, idle_volumes, left_volumes, tied_volumes};
 use super::offer;
 use crate::app::{App, Failure};
 use crate::client::{Client, ClientError, query};
 use crate::grammar::Matches;
+use crate::objects::Names;
 use crate::options::filter;
 use crate::output::warn;
 use crate::response::optional;
@@ -108,7 +109,7 @@ async fn affected(app: &App, nodes: &[&Value], will_return: bool) -> Result<Affe
     for node in nodes {
         let id = node["ID"].as_str().unwrap_or_default();
         let tasks: Vec<Value> = client.get_as(&query("/tasks", &[("filters", &filter("node", &[id]))])).await?;
-        if will_return && tasks.iter().all(|task| skep_explain::local_volumes(&task["Spec"]).is_empty()) {
+        if will_return && tasks.iter().all(|task| crate::objects::local_volumes(&task["Spec"]).is_empty()) {
             continue;
         }
         let forecast = forecast(app.unversioned(), node, will_return).await?;

@@ -90,7 +90,7 @@ fn job(service: &Value, slot: u64, node: Option<&str>) -> Result<Value, Failure>
     }
     let copied = LABELS.into_iter().map(|key| (key, key)).chain([(NAMESPACE, RUN_STACK_LABEL)]);
     let mut labels: Value = copied.filter_map(|(from, to)| Some((to, spec["Labels"].get(from)?.clone()))).collect();
-    if !skep_explain::has_own_volume(spec) && !skep_explain::local_volumes(&task).is_empty() {
+    if !crate::objects::has_own_volume(spec) && !crate::objects::local_volumes(&task).is_empty() {
         // Each node has its own files under these names, so the job must neither wait for those of an earlier one, nor fetch them.
         labels[VOLUME_WAIT] = json!("0");
     }

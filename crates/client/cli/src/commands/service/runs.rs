@@ -1,11 +1,14 @@
 //! `service runs`: the latest runs of a scheduled job.
 
 use serde_json::{Value, json};
+use skep_types::Time;
+use skep_types::schedule::NextRun;
 use skep_units::date::span;
 
 use super::find;
 use crate::app::{App, Failure};
 use crate::grammar::Matches;
+use crate::objects;
 use crate::output::list::{self, List};
 use crate::output::print;
 use crate::output::time::{Moment, now, parse, plain};
@@ -46,10 +49,14 @@ pub(super) async fn runs(app: &App, matches: &Matches) -> Result<u8, Failure> {
     }
     let format = matches.text_or_empty("format");
     List { table: TABLE, quiet: TABLE, columns: COLUMNS, rows: rows(&service, now()) }.show(format, false)?;
-    if list::is_table(format)
-        && let Some(next) = skep_explain::next_run(&service, now())
-    {
-        print(&format!("\n{next}\n"))?;
+    if list::is_table(format) {
+        let time = |moment: Moment| Time(moment.try_into().unwrap_or_default());
+        let next = service["Schedule"]["NextRun"].as_str().and_then(|local| {
+            let (at, on_clock) = (parse(local)?, parse(&format!("{}Z", local.get(..19)?))?);
+            Some(NextRun { at: time(at), offset: ((on_clock - at) / 1_000_000_000).try_into().ok()? })
+        });
+        let (name, labels) = (objects::text(&service, "/Spec/Name"), objects::labels(&service["Spec"]["Labels"]));
+        print(&format!("\n{}\n", skep_explain::next_run(name, &labels, next, time(now()))))?;
     }
     Ok(0)
 }

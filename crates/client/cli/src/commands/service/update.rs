@@ -33,7 +33,7 @@ fn change(spec: &mut Value, matches: &Matches) -> Result<(), Failure> {
         put(spec, &["Mode", "ReplicatedJob", "MaxConcurrent"], count);
     }
     let roll = |f: &str| (f.starts_with("update-") || f.starts_with("rollback-")) && f != "rollback";
-    if skep_explain::is_job(spec) && matches.all_given().any(roll) {
+    if crate::objects::is_job(spec) && matches.all_given().any(roll) {
         return Err(Failure::new("update and rollback configuration is not supported for jobs"));
     }
     shared(spec, matches)?;
@@ -178,7 +178,7 @@ pub(super) async fn scale(app: &App, matches: &Matches) -> Result<u8, Failure> {
             let service = find(client, name).await?;
             let mut spec = service["Spec"].clone();
             set_scale(&mut spec, n)?;
-            if n == 0 && skep_explain::is_asleep(&service) {
+            if n == 0 && crate::objects::is_asleep(&service) {
                 // It has this number already.
                 spec["Labels"][skep_types::stack::STOPPED_LABEL] = json!("0");
             }

@@ -235,7 +235,7 @@ async fn rollback(app: &App, stack: &str, versions: &[HistoryEntry], time: i128)
         plan.services.iter().filter(|service| service.change == PlannedChange::Create).map(|service| &service.name).collect();
     lines.extend(created.iter().map(|name| format!("{name} comes back, and its volumes then get their backups.")));
     let mounted = |spec: &Value| -> BTreeSet<String> {
-        skep_explain::local_volumes(&spec["TaskTemplate"]).into_iter().map(str::to_owned).collect()
+        crate::objects::local_volumes(&spec["TaskTemplate"]).into_iter().map(str::to_owned).collect()
     };
     let mut remounted = Vec::new();
     let mut dropped = BTreeSet::new();

@@ -19,7 +19,7 @@ fn number(spec: &Value) -> Option<u64> {
 /// service, and any number starts a stopped one.
 pub(super) fn number_by_load(existing: &Value, desired: &Value) -> Option<u64> {
     let (present, labels) = (number(&existing["Spec"])?, &desired["Labels"]);
-    let is_stopped = number(desired)? == 0 || (present == 0 && !skep_explain::is_asleep(existing));
+    let is_stopped = number(desired)? == 0 || (present == 0 && !crate::objects::is_asleep(existing));
     let is_watched = [&existing["Spec"]["Labels"], labels]
         .iter()
         .any(|labels| labels[SCALE_MODE].as_str().is_some_and(skep_options::is_watch));

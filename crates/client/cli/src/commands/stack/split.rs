@@ -18,7 +18,7 @@ pub(super) fn warning(spec: &Value) -> Option<String> {
     if !has_many_tasks(spec) || is_pinned || spec["Labels"][VOLUME_SHARED].is_string() {
         return None;
     }
-    let volume = skep_explain::local_volumes(task).into_iter().find(|name| !name.contains("{{"))?;
+    let volume = crate::objects::local_volumes(task).into_iter().find(|name| !name.contains("{{"))?;
     let remedy = format!("Set the label {VOLUME_SHARED} to true for one volume on one node, or to false if this is intended");
     Some(format!("WARNING: replicas of {name} on different nodes have different files in the volume {volume}. {remedy}"))
 }

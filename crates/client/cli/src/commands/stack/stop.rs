@@ -35,7 +35,7 @@ fn stopped(service: &Value) -> Option<Value> {
     let replicas = spec["Mode"]["Replicated"]["Replicas"].as_u64();
     if let Some(replicas) = replicas {
         // Members of a group follow their main service.
-        if replicas == 0 && !skep_explain::is_asleep(service) || spec["Labels"][GROUP].is_string() {
+        if replicas == 0 && !crate::objects::is_asleep(service) || spec["Labels"][GROUP].is_string() {
             return None;
         }
         spec["Mode"]["Replicated"]["Replicas"] = json!(0);
@@ -93,7 +93,7 @@ pub(super) async fn stop(app: &App, matches: &Matches) -> Result<u8, Failure> {
             let spec = &services.iter().find(|service| service["ID"] == task["ServiceID"])?["Spec"];
             let name = text(&spec["Name"]);
             let main = &spec["Labels"][GROUP];
-            if skep_explain::is_job(spec) {
+            if crate::objects::is_job(spec) {
                 return Some(format!("WARNING: the job {name} runs to its end"));
             }
             if main.is_string() && services.iter().all(|service| service["Spec"]["Name"] != *main) {
@@ -117,7 +117,7 @@ pub(super) async fn start(app: &App, matches: &Matches) -> Result<u8, Failure> {
         return print(&format!("Stack {stack} is not stopped\n")).map(|()| 0);
     }
     // A deploy without changes waits for the services, and names those that do not start.
-    services.retain(|service| !skep_explain::is_job(&service["Spec"]));
+    services.retain(|service| !crate::objects::is_job(&service["Spec"]));
     let unchanged = |service: &Value| ServiceBody { name: text(&service["Spec"]["Name"]), ..ServiceBody::default() };
     let body = DeployBody { services: services.iter().map(unchanged).collect(), ..DeployBody::default() };
     if !services.is_empty() {

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use futures_util::stream::{StreamExt, iter};
 use serde_json::{Value, json};
 use skep_compose::Stack;
-use skep_explain::is_job;
 use skep_types::path::{clean, is_system};
 
 use super::image_volumes::is_mounted;
@@ -16,6 +15,7 @@ use crate::app::{App, Failure};
 use crate::client::query;
 use crate::commands::container::copy::is_directory;
 use crate::commands::stack::plan::{IMAGE, NAMESPACE};
+use crate::objects::is_job;
 
 /// Max tasks that are read at the same time. Each takes one of the ten sessions of an SSH login.
 const PARALLEL: usize = 4;

@@ -6,7 +6,6 @@ use std::path::Path;
 use futures_util::stream::{StreamExt, iter};
 use serde_json::{Value, json};
 use skep_compose::{PullPolicy, Stack, StackService, path_name};
-use skep_explain::is_job;
 use skep_types::stack::IMAGE_VOLUME_LABEL as DECLARED;
 
 use super::mounts::{is_global, mounts};
@@ -18,6 +17,7 @@ use crate::commands::stack::image::has_newer;
 use crate::commands::stack::plan::NAMESPACE;
 use crate::commands::stack::request::Lookups;
 use crate::config::auth;
+use crate::objects::is_job;
 
 /// Max images that are looked up at the same time. Each takes one of the ten sessions of an SSH login.
 const PARALLEL: usize = 4;

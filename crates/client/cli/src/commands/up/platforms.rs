@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 use skep_compose::ServiceBuild;
 use skep_dockerfile::Platform;
-use skep_explain::permitted_nodes;
 use skep_units::architecture;
 
 use super::text;
 use crate::app::{App, Failure};
+use crate::objects::permitted_nodes;
 use crate::output::warn;
 
 /// A platform for which an image is built.

@@ -44,7 +44,7 @@ impl ServiceTasks {
         let is_global = super::mounts::is_global(&self.service["Spec"]);
         let slot = |task: &Value| task[if is_global { "NodeID" } else { "Slot" }].to_string();
         let complete: BTreeSet<String> = self.tasks.iter().filter(|task| state_of(task) == "complete").map(slot).collect();
-        let may_end = skep_explain::is_job(&self.service["Spec"]) || skep_explain::accepts_success(&self.service["Spec"]);
+        let may_end = crate::objects::is_job(&self.service["Spec"]) || crate::objects::accepts_success(&self.service["Spec"]);
         may_end && self.tasks.iter().all(|task| complete.contains(&slot(task)))
     }
 }
@@ -104,7 +104,7 @@ impl DeployedServices {
 
     /// Returns the jobs without a schedule that have a failed task, and have not done their work.
     pub(super) fn failed_jobs(&self) -> impl Iterator<Item = &str> {
-        let unfinished = self.0.iter().filter(|one| skep_explain::is_job(&one.service["Spec"]) && !one.is_settled());
+        let unfinished = self.0.iter().filter(|one| crate::objects::is_job(&one.service["Spec"]) && !one.is_settled());
         unfinished
             .filter(|one| one.tasks.iter().any(|task| matches!(state_of(task), "failed" | "rejected")))
             .map(ServiceTasks::name)

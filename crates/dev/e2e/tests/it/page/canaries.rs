@@ -46,7 +46,7 @@ const COMMANDS: &str = "up --dry-run, why, why SERVICE, stack ps --no-trunc shop
                         events --swarm --since 1h --until 0s, entry ls, info, service ls, protect, volume ls --swarm, node inspect self";
 const PATHS: &str = "services tasks containers/json?all=1 secrets volumes info events?since=1h&until=0s skep/v1/watch/all \
                      skep/v1/timeline?until=0s skep/v1/why/SERVICE skep/v1/stacks skep/v1/stacks/shop/deploy \
-                     skep/v1/stacks/shop/history skep/v1/swarm/data";
+                     skep/v1/stacks/shop/history skep/v1/swarm/data skep/v1/why";
 /// Paths whose answers for administrators have secrets, or are next to them.
 const GUARDED: &str =
     "swarm swarm/unlockkey nodes skep/v1/recovery skep/v1/swarm/status skep/v1/swarm/backup skep/v1/swarm-volumes";
