@@ -58,8 +58,8 @@ fn is_yes_or_default(line: &str) -> bool {
 
 fn prompt_line(question: &str) -> Result<String, String> {
     let fail = |e: std::io::Error| format!("ask on the terminal: {e}");
-    let mut out = std::io::stdout();
-    write!(out, "{question}").and_then(|()| out.flush()).map_err(fail)?;
+    let ask = |mut out: Box<dyn Write>| write!(out, "{question}").and_then(|()| out.flush());
+    ask(crate::output::stream()).map_err(fail)?;
     let mut line = String::new();
     std::io::Read::take(std::io::stdin().lock(), MAX_ANSWER).read_line(&mut line).map_err(fail)?;
     Ok(line)

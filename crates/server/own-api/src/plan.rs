@@ -261,3 +261,36 @@ pub struct AppliedView {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub removed: BTreeMap<String, String>,
 }
+
+/// The output of `skep up --format json`. After an error, it has the parts that were known by then.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct UpReport {
+    /// Name of the stack.
+    pub stack: String,
+    /// The plan. It has no specs, because their variables may be passwords.
+    pub plan: Option<PlanView>,
+    /// True if the plan or a build changes something.
+    pub has_changes: bool,
+    /// The questions of the managers and of the client.
+    pub questions: Vec<String>,
+    /// The deploy. `None` for a dry run, and if none was needed.
+    pub deploy: Option<DeployView>,
+    /// The addresses of the stack.
+    pub addresses: Vec<AddressView>,
+    /// The error with which the command has ended.
+    pub error: Option<String>,
+}
+
+/// An address of a service, and the result of a request to it.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct AddressView {
+    /// Name of the service.
+    pub service: String,
+    /// The address.
+    #[serde(rename = "URL")]
+    pub url: String,
+    /// The result.
+    pub response: crate::entry::CheckResult,
+}

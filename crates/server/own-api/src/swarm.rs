@@ -2,6 +2,24 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::data::DataReport;
+use crate::recovery::RecoveryReport;
+
+/// The output of `skep swarm status --format json`. Without a leader, it has only the state of the managers.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct SwarmReport {
+    /// The state of the managers.
+    #[serde(flatten)]
+    pub status: Status,
+    /// The losses if one node failed.
+    pub failures: Option<Failures>,
+    /// The backup of the stacks.
+    pub recovery: Option<RecoveryReport>,
+    /// Whether the data are safe.
+    pub data: Option<DataReport>,
+}
+
 /// The state of the managers.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]

@@ -69,7 +69,6 @@ const CA: &str = "
     --external-ca external-ca* Specifications of one or more certificate signing endpoints
     -q --quiet bool Suppress progress output
     --rotate bool Rotate the swarm CA - if no certificate or key are provided, new ones will be generated";
-const STATUS: &str = "--format string Output format: table or json (default table)";
 const BACKUP: &str =
     "--key string Key file, which is written if it does not exist (default: the unlock key, or the key of skep protect)";
 const RESTORE: &str = "
@@ -125,7 +124,7 @@ pub const GROUP: Command = Command::group(
             "[OPTIONS]",
             "Show managers, quorum, Raft log and certificates, and what would be lost with each host",
             Arity::None,
-            &[STATUS],
+            &[crate::output::REPORT_FORMAT],
             |a, m| Box::pin(keep::status(a, m)),
         ),
         Command::new(

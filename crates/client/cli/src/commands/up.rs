@@ -33,7 +33,7 @@ use std::path::Path;
 
 use serde_json::Value;
 use skep_compose::{PullPolicy, ServiceBuild, Stack, swarm_name};
-use skep_own_api::plan::{FilesBody, PathAnswer};
+use skep_own_api::plan::{AddressView, FilesBody, PathAnswer, UpReport};
 use skep_types::stack::STOPPED_LABEL;
 
 use self::address::CheckedAddress;
@@ -46,12 +46,12 @@ use self::production::LiveFiles;
 use self::send::Uploads;
 use self::start::DeployedServices;
 use super::stack::host_port::add_host_ports;
-use super::stack::managed::{ManagedDeploy, show_log};
+use super::stack::managed::{DeployAnswer, ManagedDeploy, show_log};
 use super::stack::request::Lookups;
 use super::stack::source;
 use crate::app::{App, Failure};
 use crate::grammar::{Arity, Command, Matches};
-use crate::output::{print, warn};
+use crate::output::{REPORT_FORMAT, begin_report, is_reserved, print, print_json, warn};
 use crate::terminal::confirm;
 
 const FLAGS: &str = "
@@ -76,7 +76,7 @@ pub(super) const UP: Command = Command::new(
     "[OPTIONS] [STACK | SERVICE...]",
     "Build the images of a Compose file and deploy it as a stack",
     Arity::AtLeast(0),
-    &[files::FLAGS, FLAGS],
+    &[files::FLAGS, FLAGS, REPORT_FORMAT],
     |a, m| Box::pin(up(a, m)),
 )
 .with_examples(&[
@@ -97,10 +97,22 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
     if matches.on("down") {
         return down::down(app, matches).await;
     }
+    let is_json = begin_report(matches)?;
+    let mut report = UpReport::default();
+    let result = carry_out(app, matches, &mut report).await;
+    if is_json {
+        report.error = result.as_ref().err().map(|failure| failure.message.clone());
+        print_json(&report)?;
+    }
+    result
+}
+
+async fn carry_out(app: &App, matches: &Matches, report: &mut UpReport) -> Result<u8, Failure> {
     check_options(matches)?;
     let preview = PreviewRequest::read(matches)?;
     let (mut files, keys) = select::load(app, matches).await?;
     let name = preview.as_ref().map_or_else(|| files.name.clone(), |preview| preview.stack(&files.name));
+    report.stack.clone_from(&name);
     let info = check_manager(app).await?;
     let existing = address::services(app.client().await?, &name).await?;
     match preview {
@@ -177,11 +189,12 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let is_built = builds.is_empty() || matches.on("no-build") || !matches.on("dry-run");
     let has_new_services = selected.iter().any(|name| before.spec(name).is_none());
     let prepared = PreparedDeploy { stack, before, lookups, uploads, notes, outdated, is_built, context };
-    if let Some(result) = deploy(app, matches, directory, prepared).await? {
+    if let Some(result) = deploy(app, matches, directory, prepared, report).await? {
         return Ok(result);
     }
-    let errors =
+    let (addresses, errors) =
         show_addresses(app, &name, preview.as_ref(), text(&info["Swarm"]["NodeAddr"]), &selected, has_new_services).await?;
+    report.addresses = addresses;
     if let (Some(preview), Some(end)) = (preview, end) {
         preview::warn_without_userns(app, &name).await;
         print(&preview.summary(&name, end, &program(app)))?;
@@ -317,7 +330,13 @@ struct PreparedDeploy {
 }
 
 /// Updates the swarm to match the stack. Returns the exit code of `--dry-run`.
-async fn deploy(app: &App, matches: &Matches, directory: &Path, prepared: PreparedDeploy) -> Result<Option<u8>, Failure> {
+async fn deploy(
+    app: &App,
+    matches: &Matches,
+    directory: &Path,
+    prepared: PreparedDeploy,
+    report: &mut UpReport,
+) -> Result<Option<u8>, Failure> {
     let PreparedDeploy { stack, before, lookups, uploads, notes, outdated, is_built, mut context } = prepared;
     let is_selected = |name: &String| stack.services.iter().any(|one| one.name == *name);
     let mut questions: BTreeSet<String> =
@@ -334,6 +353,10 @@ async fn deploy(app: &App, matches: &Matches, directory: &Path, prepared: Prepar
         warn("Nothing was built: other base images only show without --dry-run");
     }
     let risks = change.risks();
+    (report.has_changes, report.questions) = (!change.is_empty(), risks.clone());
+    for service in &mut report.plan.insert(plan.clone()).services {
+        (service.old_spec, service.spec) = (Value::Null, Value::Null);
+    }
     if matches.on("dry-run") || matches.on("yes") {
         risks.iter().for_each(|risk| warn(risk));
     }
@@ -347,7 +370,16 @@ async fn deploy(app: &App, matches: &Matches, directory: &Path, prepared: Prepar
     if !change.is_empty() || !stack.services.iter().all(|service| before.is_settled(&service.name)) {
         unpinned.iter().for_each(|warning| warn(warning));
         request.commit = commit::of(directory);
-        ManagedDeploy::of(app, &stack.name).await?.apply(request, &plan, true, false).await?;
+        let managed = ManagedDeploy::of(app, &stack.name).await?;
+        // Only the document needs the deploy, and has the error if the managers do not answer.
+        let latest = async || match is_reserved() {
+            true if let Ok(DeployAnswer::Found(deploy)) = managed.latest().await => Some(deploy),
+            _ => None,
+        };
+        let earlier = latest().await.map(|deploy| deploy.id);
+        let result = managed.apply(request, &plan, true, false).await;
+        report.deploy = latest().await.filter(|deploy| Some(&deploy.id) != earlier.as_ref());
+        result?;
     }
     if let Some(known) = known_losses {
         // The data of a preview end with it, and `skep protect` leaves them out.
@@ -416,7 +448,7 @@ pub(super) async fn show_stack_addresses(app: &App, stack: &str, node: &str) -> 
     show_addresses(app, stack, None, node, &BTreeSet::new(), false).await.map(drop)
 }
 
-/// Returns the errors with which the addresses of the `deployed` services answer.
+/// Returns the addresses, and the errors with which those of the `deployed` services answer.
 async fn show_addresses(
     app: &App,
     stack: &str,
@@ -424,7 +456,7 @@ async fn show_addresses(
     node: &str,
     deployed: &BTreeSet<String>,
     has_new_services: bool,
-) -> Result<Vec<String>, Failure> {
+) -> Result<(Vec<AddressView>, Vec<String>), Failure> {
     let mut services = address::services(app.client().await?, stack).await?;
     services.retain(|service| service["Spec"]["Labels"][STOPPED_LABEL].is_null());
     address::add_traefik_hosts(app, &mut services).await;
@@ -444,7 +476,8 @@ async fn show_addresses(
         let task = DeployedServices::read(app.client().await?, stack).await?.running_task(service);
         show_log(app, service, task.as_deref().unwrap_or(service)).await;
     }
-    Ok(address::errors(&checked, &judged))
+    let errors = address::errors(&checked, &judged);
+    Ok((checked.into_iter().map(CheckedAddress::into_view).collect(), errors))
 }
 
 /// Returns a string of a JSON value.

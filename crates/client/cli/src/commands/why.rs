@@ -14,16 +14,16 @@ use crate::app::{App, Failure};
 use crate::client::{Client, ClientError, escape};
 use crate::grammar::{Arity, Command, Matches};
 use crate::output::human::ago_text;
-use crate::output::print;
 use crate::output::time::now;
+use crate::output::{REPORT_FORMAT, begin_report, print, print_json};
 
 /// `why`.
 pub(super) const WHY: Command = Command::new(
     "why",
-    "[SERVICE|TASK|STACK|NODE|HOSTNAME]",
+    "[OPTIONS] [SERVICE|TASK|STACK|NODE|HOSTNAME]",
     "Explain why a service or task is not running, or list all current problems",
     Arity::AtMost(1),
-    &[],
+    &[REPORT_FORMAT],
     |a, m| Box::pin(why(a, m)),
 )
 .with_examples(&["why", "why web", "why shop.example.com", "why 0w2wz4cpsnbs"]);
@@ -36,8 +36,10 @@ pub fn full_disk(info: &Value) -> Option<String> {
 }
 
 async fn why(app: &App, matches: &Matches) -> Result<u8, Failure> {
+    let is_json = begin_report(matches)?;
     let client = app.client().await?;
     match explain(app, client, matches.args().first()).await {
+        Ok(explanation) if is_json => print_json(&explanation).map(|()| 0),
         Ok(explanation) => print(&skep_explain::text(&explanation, now())).map(|()| 0),
         Err(failure) => hosts::print_without_leader(client).await.and(Err(failure)),
     }

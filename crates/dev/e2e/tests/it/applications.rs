@@ -4,6 +4,7 @@ mod answers;
 mod backups;
 mod exit_codes;
 mod images;
+mod json;
 mod keys;
 mod one_host;
 mod platforms;

@@ -6,19 +6,18 @@ use std::path::Path;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
-use skep_own_api::recovery::RecoveryReport;
-use skep_own_api::swarm::{Failures, RenewBody, Renewed};
+use skep_own_api::swarm::{RenewBody, Renewed, SwarmReport};
 use skep_pki::{BackupError, UnlockKey, read_backup};
 
 use super::failures;
-use super::status::{recovery, table};
+use super::status::{failed_data, recovery, table};
 use crate::app::{App, Failure};
 use crate::client::escape;
 use crate::commands::protect::key::{draw, write_new};
 use crate::commands::volume::backup::key;
 use crate::grammar::Matches;
 use crate::output::human::cause;
-use crate::output::{print, print_bytes, warn};
+use crate::output::{begin_report, print, print_bytes, print_json, warn};
 use crate::platform;
 use crate::response::typed;
 
@@ -26,26 +25,21 @@ use crate::response::typed;
 const KEY_HEADER: &str = "X-Skep-Unlock-Key";
 
 pub(super) async fn status(app: &App, matches: &Matches) -> Result<u8, Failure> {
-    let format = matches.text("format").unwrap_or("table");
-    if !matches!(format, "json" | "table") {
-        return Err(Failure::new(format!("invalid --format {format:?}: must be table or json")));
-    }
+    let is_json = begin_report(matches)?;
     let client = app.unversioned();
-    let mut status = client.call("GET", "/skep/v1/swarm/status", None).await?;
+    let mut report = SwarmReport { status: client.get_as("/skep/v1/swarm/status").await?, ..SwarmReport::default() };
     // Without a leader, the status is still useful.
-    status["Failures"] = client.call("GET", "/skep/v1/swarm/failures", None).await.unwrap_or_default();
-    if !status["Failures"].is_null() {
-        status["Recovery"] = client.call("GET", "/skep/v1/recovery", None).await.unwrap_or_default();
+    report.failures = client.get_as("/skep/v1/swarm/failures").await.ok();
+    if report.failures.is_some() {
+        report.recovery = client.get_as("/skep/v1/recovery").await.ok();
+        report.data = client.get_as("/skep/v1/swarm/data").await.ok();
     }
-    if format == "json" {
-        print(&format!("{status}\n"))?;
-    } else {
-        let losses: Option<Failures> = typed("the effects of failures", status["Failures"].take())?;
-        let report: Option<RecoveryReport> = typed("the backup of the stacks", status["Recovery"].take())?;
-        let text = table(&typed("the status", status)?) + &failures::table(&losses.unwrap_or_default());
-        print(&(text + &recovery(&report.unwrap_or_default())))?;
+    if is_json {
+        return print_json(&report).map(|()| 0);
     }
-    Ok(0)
+    let text = table(&report.status) + &failures::table(&report.failures.unwrap_or_default());
+    print(&(text + &failed_data(&report.data.unwrap_or_default()) + &recovery(&report.recovery.unwrap_or_default())))
+        .map(|()| 0)
 }
 
 /// Returns the key in a key file as the value of a header. The file of `skep protect` has one that workers do not get.

@@ -1,5 +1,6 @@
 //! Output of `swarm status`: quorum, Raft log, managers and certificates.
 
+use skep_own_api::data::{DataReport, Verdict};
 use skep_own_api::recovery::RecoveryReport;
 use skep_own_api::swarm::{Encryption, Status};
 
@@ -27,6 +28,17 @@ pub(in crate::commands) fn columns(rows: &[Vec<String>]) -> String {
         cells.collect::<Vec<_>>().join("   ").trim_end().to_owned() + "\n"
     };
     rows.iter().map(line).collect()
+}
+
+/// Names the volumes whose protection does not work, or whose node is away. Empty if there are none.
+pub(super) fn failed_data(data: &DataReport) -> String {
+    let failed = data.volumes.iter().filter(|volume| matches!(volume.verdict, Verdict::Failed | Verdict::Lost));
+    let (names, users): (Vec<String>, Vec<_>) = failed.map(|volume| (volume.name.clone(), volume.services.first())).unzip();
+    let Some(service) = users.into_iter().flatten().next() else { return String::new() };
+    format!(
+        "\nVolumes whose node, backups or standby have failed: {}. For the cause: skep why {service}\n",
+        skep_explain::listed(&names)
+    )
 }
 
 /// Describes the backup of the stacks. Empty for a swarm without a target.

@@ -201,6 +201,10 @@ fn has_failed(response: &CheckResult) -> bool {
 }
 
 impl CheckedAddress {
+    pub(super) fn into_view(self) -> skep_own_api::plan::AddressView {
+        skep_own_api::plan::AddressView { service: self.address.service, url: self.address.url, response: self.response }
+    }
+
     /// Returns `SERVICE: URL   RESULT`.
     fn line(&self, width: usize) -> String {
         let response = &self.response;

@@ -259,6 +259,9 @@ async fn with_any(engine: &App, build: &ServiceBuild) -> Result<(), Failure> {
         .env("DOCKER_CONFIG", &engine.config.dir)
         .env_remove("DOCKER_CONTEXT");
     docker.arg("build").args(&build.options);
+    if crate::output::is_reserved() {
+        docker.stdout(std::io::stderr());
+    }
     if build.dockerfile.is_some() {
         docker.args(["--file", "-"]);
     }

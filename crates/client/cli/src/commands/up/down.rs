@@ -14,8 +14,19 @@ use crate::grammar::{Arity, Command, Matches};
 use crate::output::{print, warn};
 
 /// Options that only affect a deploy.
-const DEPLOY_FLAGS: [&str; 10] =
-    ["build", "build-here", "detach", "for", "from", "no-build", "pull", "wait", "with-external", "with-registry-auth"];
+const DEPLOY_FLAGS: [&str; 11] = [
+    "build",
+    "build-here",
+    "detach",
+    "for",
+    "format",
+    "from",
+    "no-build",
+    "pull",
+    "wait",
+    "with-external",
+    "with-registry-auth",
+];
 
 const FLAGS: &str = "
     --dry-run bool Only show what would be removed. Exit code 2 if there is something
