@@ -39,8 +39,11 @@ pub fn report(status: &DataStatus) -> DataReport {
 
 /// Returns a sentence for each protection that the swarm cannot give a service.
 pub(crate) fn lacks(service: &str, gaps: &Gaps) -> Vec<String> {
-    let causes =
-        [gaps.no_backups.clone().map(PlacementCause::NoBackups), gaps.no_standby.clone().map(PlacementCause::NoStandby)];
+    let causes = [
+        gaps.no_backups.clone().map(PlacementCause::NoBackups),
+        gaps.no_standby.clone().map(PlacementCause::NoStandby),
+        gaps.tie.clone().map(PlacementCause::ManualStandby),
+    ];
     causes.iter().flatten().map(|cause| format!("{service} {}", crate::stack::placement(cause))).collect()
 }
 

@@ -147,7 +147,7 @@ fn quorum(lost: &NodeView, swarm: &Swarm<'_>) -> Option<LossProblem> {
 fn standbys_without_quorum(node: NodeId, swarm: &Swarm<'_>) -> Vec<LossProblem> {
     let mut problems = Vec::new();
     for service in swarm.data.services.values() {
-        for standby in service.slots.iter().flat_map(|slot| &slot.standby) {
+        for standby in service.slots.iter().flat_map(|slot| &slot.standby).filter(|standby| !standby.is_manual) {
             let effect = if standby.node == node {
                 format!("is frozen on {}: it loses its standby and the managers at once", swarm.name(standby.primary))
             } else if standby.primary == node {
@@ -235,7 +235,7 @@ fn lost_backups(node: &Node, swarm: &Swarm<'_>) -> Vec<LossProblem> {
 /// Returns the current standbys of a service's tasks on a node.
 fn protected<'a>(service: &Service, node: NodeId, swarm: &Swarm<'a>) -> Vec<&'a Standby> {
     let current = swarm.status(service).slots.iter().filter(|slot| slot.is_current());
-    current.flat_map(|slot| &slot.standby).filter(|standby| standby.primary == node).collect()
+    current.flat_map(|slot| &slot.standby).filter(|standby| standby.primary == node && !standby.is_manual).collect()
 }
 
 /// Describes the changes that a service loses when its standby takes over from this node.
@@ -262,6 +262,9 @@ fn without_standby(service: &Service, node: NodeId, swarm: &Swarm<'_>) -> String
         StandbyRequest::Unset if let Some(cause) = &status.gaps.no_standby => return format!("It gets no standby: {cause}"),
         StandbyRequest::Unset => "For a standby, add the label skep.volume.copies: 2, or run skep protect",
         StandbyRequest::Declined => "For a standby, add the label skep.volume.copies: 2",
+        _ if let Some(cause) = status.slots.iter().filter(|slot| slot.is_current()).find_map(|slot| slot.manual_cause()) => {
+            return format!("Its standby takes over only with skep volume use: {cause}");
+        }
         _ if !protected(service, node, swarm).is_empty() => "The node of its standby could not run it",
         _ if status.slots.iter().all(|slot| slot.standby.is_none()) => {
             "It has no standby yet, which needs a second node that can run it"

@@ -150,7 +150,7 @@ pub fn placement(cause: &PlacementCause) -> String {
         }
         PlacementCause::Bind(path, cause) => format!("{path} can have neither a standby nor backups: {}", unfit(*cause)),
         PlacementCause::NoStandby(cause) => format!("gets no standby: {cause}"),
-        PlacementCause::ManualStandby(cause) => format!("its standby takes over only with skep volume use: {cause}"),
+        PlacementCause::ManualStandby(cause) => format!("fails over only with skep volume use: {cause}"),
         PlacementCause::NoBackups(cause) => format!("gets no backups: {cause}"),
     }
 }

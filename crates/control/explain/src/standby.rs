@@ -37,6 +37,7 @@ fn describe(task: &str, slot: &SlotStatus, standby: &Standby, swarm: &Swarm<'_>)
     };
     let cause = standby.error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
     let mut lines = vec![format!("  {task}: its standby on {node} {state}{cause}")];
+    lines.extend(slot.manual_cause().map(|cause| format!("    It takes over only with skep volume use: {cause}")));
     let obstacle = slot.obstacle.as_deref().unwrap_or_default();
     lines.extend(slot.problems.iter().filter_map(|problem| match problem.reason {
         Reason::StandbyClosed => {
@@ -161,6 +162,7 @@ pub(crate) mod tests {
             error: None,
             late: None,
             accepted_age: None,
+            is_manual: false,
         };
         SlotStatus { slot: 1, standby: Some(standby), ..SlotStatus::default() }
     }

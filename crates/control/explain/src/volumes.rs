@@ -87,7 +87,7 @@ pub(crate) fn earlier_backups(remedies: &[Remedy], status: &ServiceStatus) -> Op
     })
 }
 
-/// Returns the way to the copy of a standby that has ended, for example with `stack stop`. Only its node knows about it, and it is usually
+/// Returns the way to the copy of a standby that has ended, for example with `skep down`. Only its node knows about it, and it is usually
 /// newer than the last backup.
 pub(crate) fn kept_copy(remedies: &[Remedy], status: &ServiceStatus) -> Option<String> {
     let [Remedy::Restore { volume, .. } | Remedy::Use { volume, .. }, ..] = remedies else { return None };

@@ -7177,7 +7177,11 @@ async function change(isOn) {
 		Labels: labels
 	});
 	refresh();
-	const warnings = (await get("/services")).flatMap(({ Spec, Protection }) => [...Protection?.NoBackups ? [`${Spec["Name"]} gets no backups: ${Protection.NoBackups}.`] : [], ...Protection?.NoStandby ? [`${Spec["Name"]} gets no standby: ${Protection.NoStandby}.`] : []]);
+	const warnings = (await get("/services")).flatMap(({ Spec, Protection }) => [
+		...Protection?.NoBackups ? [`${Spec["Name"]} gets no backups: ${Protection.NoBackups}.`] : [],
+		...Protection?.NoStandby ? [`${Spec["Name"]} gets no standby: ${Protection.NoStandby}.`] : [],
+		...Protection?.Tie ? [`${Spec["Name"]} fails over only with skep volume use: ${Protection.Tie}.`] : []
+	]);
 	for (const name of secret && !isOn ? [secret, `${secret}-stacks`] : []) await call("DELETE", `/secrets/${encodeURIComponent(name)}`).catch(() => {});
 	const more = warnings.length > MAX_WARNINGS ? [`skep protect prints all ${warnings.length} warnings.`] : [];
 	toast([

@@ -104,6 +104,9 @@ pub fn judge_standby(standby: &Standby, facts: &StandbyFacts<'_>) -> StandbyVerd
         }
         // If a user has ordered the takeover, the primary may have run without a lease.
         StandbyStep::TakingOver if is_back && standby.accepted_age.is_some() => StandbyVerdict::Enter(StandbyStep::Outdated),
+        StandbyStep::TakingOver if facts.is_manual && standby.accepted_age.is_none() => {
+            StandbyVerdict::Enter(StandbyStep::Outdated)
+        }
         StandbyStep::TakingOver if is_back => StandbyVerdict::Enter(StandbyStep::Current),
         StandbyStep::TakingOver if is_leaving && !facts.can_run => StandbyVerdict::Enter(StandbyStep::Current),
         StandbyStep::TakingOver if is_leaving && copy.is_none_or(|copy| !copy.missing.is_zero()) => StandbyVerdict::Stay,

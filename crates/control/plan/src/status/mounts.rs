@@ -17,6 +17,8 @@ use super::{Problem, Reason};
 pub struct Gaps {
     /// The reason why the swarm gives it no standby.
     pub no_standby: Option<String>,
+    /// The reason why its standby takes over only on request.
+    pub tie: Option<String>,
     /// The reason why the swarm gives it no backups.
     pub no_backups: Option<String>,
     /// The writable mounts that its backups do not contain, each with the remedy. With a dump, the user has chosen the content.
@@ -38,6 +40,7 @@ impl Gaps {
             |mount: &&Mount| mount.kind == MountKind::Volume && uncovered(mount).is_none() && !mount.source.contains("{{");
         Self {
             no_standby: given.and_then(|given| given.no_standby.clone()),
+            tie: service.tie().map(str::to_owned),
             no_backups: given.and_then(|given| given.no_backups.clone()),
             not_backed_up: if saves_files(service) { written().filter_map(uncovered).collect() } else { Vec::new() },
             awaits_first: if is_waiting { written().find(is_saved).map(|mount| mount.source.clone()) } else { None },

@@ -13,7 +13,7 @@ use super::{Problem, Reason};
 use crate::moving::{desired_task, name};
 use crate::placement::{lack_of_room, lasting_refusal};
 use crate::standby::{ends_quorum, is_moving, may_keep, needs_node, obstacle, shared};
-use crate::{slot, volume};
+use crate::volume;
 
 /// The standbys that a service should have.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -76,7 +76,13 @@ impl SlotStatus {
     /// True if it needs a standby now, and has none on a node that could run the task.
     #[must_use]
     pub fn is_exposed(&self) -> bool {
-        self.obstacle.is_some() || self.problem(Reason::NoStandby).is_some()
+        (self.obstacle.is_some() && self.manual_cause().is_none()) || self.problem(Reason::NoStandby).is_some()
+    }
+
+    /// Returns the reason why its standby takes over only on request. Its data are still safe.
+    #[must_use]
+    pub fn manual_cause(&self) -> Option<&str> {
+        self.standby.as_ref().filter(|standby| standby.is_manual).and(self.obstacle.as_deref())
     }
 
     pub(super) fn copies(&self, volume: &str) -> bool {
@@ -89,7 +95,7 @@ pub(super) fn slots(store: &Store, service: &Service) -> Vec<SlotStatus> {
     if !is_wanted(service) {
         return Vec::new();
     }
-    let mut numbers = slot::numbers(store, service);
+    let mut numbers = crate::standby::slots(store, service);
     numbers.extend(service.standbys.iter().map(|standby| standby.slot));
     let judge = |slot| match service.standbys.iter().find(|own| own.slot == slot).or_else(|| shared(store, service, slot)) {
         Some(standby) => with_standby(store, service, Standby { slot, ..standby.clone() }),
@@ -124,14 +130,15 @@ fn with_standby(store: &Store, service: &Service, standby: Standby) -> SlotStatu
     // During a takeover or a move, the task itself may have taken the room.
     let is_switching = is_moving(store, &standby) || matches!(standby.step, StandbyStep::TakingOver | StandbyStep::Installing);
     let is_waiting = !is_switching && needs_node(store, service, standby.slot);
-    let obstacle = if is_waiting { obstacle(store, service, &standby) } else { None };
+    let obstacle = if is_waiting || (standby.is_manual && !is_switching) { obstacle(store, service, &standby) } else { None };
     let mut problems = Vec::from_iter(of_copy(store, &task, &standby));
     match &obstacle {
+        _ if standby.is_manual => {}
         Some(obstacle) => problems.push(of_node(store, service, &task, &standby, obstacle)),
         None if is_waiting => problems.extend(of_room(store, &task, &standby)),
         None => {}
     }
-    let ends_quorum = store.node(standby.node).is_some_and(|node| ends_quorum(store, node));
+    let ends_quorum = !standby.is_manual && store.node(standby.node).is_some_and(|node| ends_quorum(store, node));
     SlotStatus { slot: standby.slot, standby: Some(standby), obstacle, ends_quorum, unrelated: Vec::new(), problems }
 }
 

@@ -125,7 +125,8 @@ pub(crate) fn shown(s: &Service, networks: &[Arc<Network>], defaults: bool) -> V
         out["VolumeMove"] = json!(volume_moves::shown(state));
     }
     if let Some(given) = &s.protection {
-        out["Protection"] = json!({"Labels": given.labels, "NoStandby": given.no_standby, "NoBackups": given.no_backups});
+        out["Protection"] =
+            json!({"Labels": given.labels, "NoStandby": given.no_standby, "Tie": given.tie, "NoBackups": given.no_backups});
     }
     if !s.standbys.is_empty() {
         out["Standbys"] = s.standbys.iter().map(standby_json::standby).collect();

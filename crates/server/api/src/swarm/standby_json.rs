@@ -9,7 +9,7 @@ pub(crate) fn standby(standby: &Standby) -> Value {
     json!({
         "Slot": standby.slot, "Volumes": standby.volumes, "Primary": standby.primary, "Node": standby.node,
         "State": standby.step.as_str(), "Since": standby.since.rfc3339(), "Error": standby.error,
-        "OlderThan": standby.late.map(span),
+        "OlderThan": standby.late.map(span), "Manual": standby.is_manual,
     })
 }
 

@@ -68,6 +68,9 @@ fn tied_service_gets_a_copy_and_needs_no_lease() {
     let w = Testbed::tied();
     assert_eq!((w.standby().step, w.standby().is_manual), (StandbyStep::Current, true));
     assert_eq!(w.steps_of_nodes(), [StandbyStep::Outdated; 2]);
+    let slot = &crate::status::status(&w.store, w.now).services[&S].slots[0];
+    assert!(slot.is_current() && slot.problems.is_empty() && !slot.is_exposed() && !slot.ends_quorum, "{slot:?}");
+    assert!(slot.manual_cause().is_some_and(|cause| cause.contains("/srv/media")), "{slot:?}");
 }
 
 #[test]
@@ -134,6 +137,18 @@ fn stopped_service_keeps_its_standby_and_needs_a_promise_before_its_next_failove
     w.mark(old.primary, NodeState::Ready);
     w.request(old.primary, StepRequest::MarkCurrent, 0);
     assert_eq!(w.steps_of_nodes(), [StandbyStep::Current; 2]);
+}
+
+#[test]
+fn new_tie_ends_a_takeover() {
+    let mut w = Testbed::protected(3);
+    let old = w.standby();
+    w.mark(old.primary, NodeState::Down);
+    assert_eq!(w.standby().step, StandbyStep::TakingOver);
+    w.update(|spec| spec.task.placement.constraints = vec![Placement::tie_to(old.primary)]);
+    w.protect();
+    w.request(old.node, StepRequest::TakeOver, 40);
+    assert_eq!((w.standby().step, w.standby().is_manual), (StandbyStep::Outdated, true));
 }
 
 #[test]

@@ -38,7 +38,7 @@ export interface FullService extends Inspected {
   Schedule?: { Runs?: Run[]; NextRun?: string; StuckSince?: string };
   Scale?: Scale;
   /** The reasons why the settings of the swarm give it no standby, or no backups. */
-  Protection?: { NoStandby: string | null; NoBackups: string | null };
+  Protection?: { NoStandby: string | null; Tie: string | null; NoBackups: string | null };
   VolumeMove?: Move;
 }
 

@@ -92,6 +92,7 @@ async function change(isOn: boolean): Promise<void> {
   const warnings = (await get<FullService[]>("/services")).flatMap(({ Spec, Protection }) => [
     ...(Protection?.NoBackups ? [`${Spec["Name"]} gets no backups: ${Protection.NoBackups}.`] : []),
     ...(Protection?.NoStandby ? [`${Spec["Name"]} gets no standby: ${Protection.NoStandby}.`] : []),
+    ...(Protection?.Tie ? [`${Spec["Name"]} fails over only with skep volume use: ${Protection.Tie}.`] : []),
   ]);
   // The managers refuse this if a label of a service names the secret, which must then stay.
   for (const name of secret && !isOn ? [secret, `${secret}-stacks`] : []) await call("DELETE", `/secrets/${encodeURIComponent(name)}`).catch(() => {});
