@@ -85,7 +85,10 @@ fn check_volumes(spec: &ServiceSpec) -> Result<(), String> {
     for name in on_node(container) {
         let mut mounts = container.mounts.iter().filter(|mount| mount.kind == MountKind::Volume && mount.source == name);
         if mounts.any(|mount| !mount.volume_options.is_empty()) {
-            return Err(format!("the options of {name} place its files outside of Skep's directory: remove them"));
+            return Err(format!(
+                "the options of {name} place its files outside of Skep's directory: if they only bind a directory, deploy it with skep \
+                 up. Otherwise, copy the files to a volume without options"
+            ));
         }
         let of = |slot, place| slot_name(spec, "", name, slot, place);
         if of(1, "a") != of(1, "b") {

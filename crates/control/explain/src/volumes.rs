@@ -9,7 +9,7 @@ use skep_types::control::TaskView;
 use skep_types::moving::MoveStep;
 use skep_types::object::{Node, NodeState, Service};
 use skep_types::reason::Wait;
-use skep_types::spec::{Availability, ContainerSpec, ServiceSpec};
+use skep_types::spec::{Availability, ContainerSpec, Placement, ServiceSpec};
 use skep_types::standby::StandbyStep;
 use skep_types::volume::on_node;
 use skep_types::volume_record::{MAX_SLOT, Remedy, VolumeRecord, slot_name};
@@ -52,7 +52,8 @@ pub(crate) fn remedy(remedy: &Remedy, service: &Service, swarm: &Swarm<'_>) -> O
             format!("To move the files to {0}{aside}: skep volume move{flag} {volume} {0}", swarm.name(*node))
         }
         Remedy::UseStandby { volume, node } => format!(
-            "To continue with the copy on {0}, without the later changes: skep volume use {volume} {0} --accept-age any",
+            "To continue with the copy on {0}, without the later changes, switch the former node off and run: skep volume use {volume} \
+             {0} --accept-age any",
             swarm.name(*node)
         ),
         Remedy::Restore { volume, node } => {
@@ -139,6 +140,8 @@ pub(crate) fn other_files<'a>(service: &Service, tasks: impl Iterator<Item = &'a
         let is_absent = |name: &mut String| !name.contains("{{") && other.volume(name).is_some_and(|one| one.files.is_none());
         let absent: Vec<String> = volumes.extract_if(.., is_absent).collect();
         let (own, since) = (swarm.name(task.node), clock(since, swarm.now));
+        let pin = service.spec.task.placement.constraints.iter().find(|constraint| Placement::names_node(constraint));
+        let repin = if pin.is_some() { " --repin" } else { "" };
         Some([
             format!(
                 "  {} runs on {own}. Other files of {} are on {node}, unused since {since}.",
@@ -146,10 +149,13 @@ pub(crate) fn other_files<'a>(service: &Service, tasks: impl Iterator<Item = &'a
                 volumes.join(", ")
             ),
             match absent.is_empty() {
+                true if pin.is_some() => {
+                    format!("    To look into those{when}: skep volume copy --node {node} {} NEW_VOLUME", volumes.first()?)
+                }
                 true => format!("    To go back to those{when}: skep volume use {} {node}", volumes.first()?),
                 false => format!("    The task cannot go back to those, because {node} lacks {}", absent.join(", ")),
             },
-            format!("    To take the present files there{when}: skep volume move --replace {} {node}", volumes.first()?),
+            format!("    To take the present files there{when}: skep volume move --replace{repin} {} {node}", volumes.first()?),
         ])
     };
     tasks.filter_map(of).take(MAX_TASKS).flatten().collect()
@@ -285,6 +291,13 @@ mod tests {
             "    To take the present files there: skep volume move --replace pg node2",
         ];
         assert_eq!(lines(&pg, &nodes, now), expected);
+        let mut tied = pg.clone();
+        tied.spec.task.placement.constraints.push("node.hostname==node1".to_owned());
+        let advice = lines(&tied, &nodes, now);
+        assert!(
+            advice[1].contains("skep volume copy --node node2 pg") && advice[2].contains("--replace --repin pg"),
+            "{advice:?}"
+        );
         assert_eq!(lines(&pg, &nodes[..1], now), [""; 0], "the other node was removed");
         assert_eq!(
             lines(&pg, &[down("node2")], now)[1],

@@ -52,7 +52,7 @@ pub fn orders(store: &Store) -> BTreeMap<NodeId, StandbyOrders> {
             let Some(settings) = sharing::settings(store, service, standby) else { continue };
             let addr = store.node(standby.node).and_then(|node| node.dial_addr());
             for (node, is_primary) in [(standby.primary, true), (standby.node, false)] {
-                let left_at = if is_primary { None } else { directory::left_at(store, standby) };
+                let left_at = if is_primary || standby.is_manual { None } else { directory::left_at(store, standby) };
                 let (standby, service) = (for_nodes(standby), service.spec.name.clone());
                 all.entry(node).or_default().duties.push(StandbyDuty {
                     standby,
@@ -207,7 +207,7 @@ pub(crate) fn obstacle(store: &Store, service: &Service, standby: &Standby) -> O
     if is_moving(store, standby) {
         return Some("the volumes are being moved".to_owned());
     }
-    if let Some(cause) = manual::cause(store, service, standby.node) {
+    if let Some(cause) = manual::cause(store, service, standby) {
         return Some(cause);
     }
     if !needs_node(store, service, standby.slot) {
@@ -355,6 +355,7 @@ fn is_obsolete(store: &Store, service: &Service, slots: &BTreeSet<u64>, standby:
     let other = || choose(store, service, standby.slot, standby.primary).filter(|other| *other != standby.node);
     let keeps_quorum = |other: NodeId| store.node(other).is_some_and(|other| !ends_quorum(store, other));
     let home = directory::home(store, &standby.volumes, standby.primary);
+    let home = home.filter(|home| ties.fit(home));
     let has_returned = home.is_some_and(|home| now.since(home.state_since) >= directory::SETTLING && other() == Some(home.id));
     let suits_all = |other: NodeId| store.node(other).is_some_and(|other| ties.fit(other));
     (is_unsuitable && other().is_some())
@@ -386,7 +387,7 @@ fn begin(store: &Store, service: &Service, slot: u64, now: Time, ids: &mut dyn F
     let node = choose(store, service, slot, primary)?;
     let id = MoveId(ids());
     let step = StandbyStep::Outdated;
-    Some(Standby {
+    let standby = Standby {
         id,
         slot,
         volumes,
@@ -398,8 +399,9 @@ fn begin(store: &Store, service: &Service, slot: u64, now: Time, ids: &mut dyn F
         error: None,
         late: None,
         accepted_age: None,
-        is_manual: manual::cause(store, service, node).is_some(),
-    })
+        is_manual: false,
+    };
+    Some(Standby { is_manual: manual::cause(store, service, &standby).is_some(), ..standby })
 }
 
 /// Ends the standbys of some volumes whose files are replaced. A failover would bring the replaced ones back. Returns true if there were
@@ -500,7 +502,8 @@ pub fn advance(
             let facts = StandbyFacts {
                 primary: reported_state(store, old, report(old.primary), now),
                 can_run: can_take_over(store, service, old),
-                is_manual: manual::cause(store, service, old.node).is_some(),
+                is_manual: manual::cause(store, service, old).is_some(),
+                elapsed: now.since(old.since),
                 is_down: store.node(old.node).is_none_or(|node| node.state == NodeState::Down),
                 // A primary without its files has nothing to continue with, so it must not prevent the takeover.
                 of_primary: report(old.primary).filter(|_| !has_lost_files(store, old)),

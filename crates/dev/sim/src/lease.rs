@@ -370,6 +370,7 @@ impl Model {
         let facts = StandbyFacts {
             is_manual,
             is_down: !is_ready(standby),
+            elapsed: COPY_INTERVAL,
             primary: if is_ready(primary) { PrimaryState::Ready } else { PrimaryState::Lost },
             can_run: is_ready(standby),
             of_primary: report(primary),

@@ -165,9 +165,17 @@ impl Waiting<'_> {
         let is_full = |node: &Node| super::lack_of_room(self.store, &self.ties.users, node).is_some();
         nodes.sort_by_cached_key(|node| (is_full(node), is_taken(node), may_have_files(node, &volumes)));
         let target = nodes.into_iter().find_map(|node| Some((node, self.move_to(&self.volume, holder, node)?)));
+        // The former files of such a node may be all that is left of these changes.
+        let has_lost_changes = |node: &Node| {
+            let mut failovers = self.ties.users.iter().flat_map(|user| &user.service.failovers);
+            may_have_files(node, &volumes)
+                && failovers.any(|failover| failover.from == node.id && !failover.copy.missing.is_zero())
+        };
         let mut found = Vec::new();
         match target {
-            Some((node, _)) if is_excluded && !is_taken(node) && !moving::has_failed(self.store, &volumes) => {
+            Some((node, _))
+                if is_excluded && !is_taken(node) && !has_lost_changes(node) && !moving::has_failed(self.store, &volumes) =>
+            {
                 return vec![Remedy::Follow { volume: self.volume.clone(), node: node.id }];
             }
             Some((_, by_hand)) => found.push(by_hand),
@@ -185,9 +193,9 @@ impl Waiting<'_> {
     fn without_holder(&self, holder: NodeId) -> Vec<Remedy> {
         let (volume, nodes) = (&self.volume, self.nodes());
         let mut found = Vec::new();
-        let can_continue = |(service, standby): &(&Arc<Service>, &Standby)| match service.tie() {
-            Some(_) => self.store.node(standby.node).is_some_and(|node| standby::could_run(self.store, service, node)),
-            None => nodes.iter().any(|node| node.id == standby.node),
+        let can_continue = |(service, standby): &(&Arc<Service>, &Standby)| match standby.is_manual || service.tie().is_some() {
+            true => self.store.node(standby.node).is_some_and(|node| standby::could_run(self.store, service, node)),
+            false => nodes.iter().any(|node| node.id == standby.node),
         };
         if let Some((_, standby)) = standby::of_volume(self.store, volume).filter(can_continue) {
             match standby.step {
@@ -199,7 +207,6 @@ impl Waiting<'_> {
                 _ => found.push(Remedy::UseStandby { volume: volume.clone(), node: standby.node }),
             }
         }
-        let has_no_node = nodes.is_empty();
         let last_backup = |user: &User| user.service.backup.as_ref()?.items.get(volume)?.last;
         if self.ties.users.iter().any(|user| last_backup(user).is_some()) {
             found.extend(nodes.first().map(|node| Remedy::Restore { volume: volume.clone(), node: node.id }));
@@ -212,10 +219,7 @@ impl Waiting<'_> {
         // The source of a move has every change up to the switch, which no backup has.
         let source = moving::just_left(self.store, volume, holder);
         found.sort_by_key(|remedy| !matches!(remedy, Remedy::Use { node, empty: false, .. } if Some(*node) == source));
-        if has_no_node {
-            found.extend(self.make_room(holder));
-        }
-        found
+        if found.is_empty() { self.make_room(holder) } else { found }
     }
 
     /// Returns what lets another node run the task at all.

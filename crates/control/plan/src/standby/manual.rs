@@ -3,6 +3,7 @@
 //! A takeover would not help such a service, and a lease could only freeze it. So both nodes treat the standby as outdated, whatever its
 //! step: the primary sends copies and needs no lease, and only `skep volume use` lets the standby take over.
 
+use skep_options::standby::is_requested;
 use skep_state::{Op, Store};
 use skep_types::NodeId;
 use skep_types::object::{Node, Service};
@@ -10,6 +11,7 @@ use skep_types::path::is_system;
 use skep_types::spec::{MountKind, ServiceSpec};
 use skep_types::standby::{Standby, StandbyStep};
 
+use super::other_users;
 use crate::constraint::{admits, bound_to, fits_all};
 use crate::moving::{in_progress, revise, slot_volumes};
 use crate::protection::{has_previous_manager, pin};
@@ -20,16 +22,27 @@ pub(super) fn is_parked(store: &Store, service: &Service) -> bool {
     service.spec.mode.is_stopped() && !service.is_asleep() && !has_previous_manager(store)
 }
 
-/// Returns the reason why a standby on this node takes over only on request.
-pub(super) fn cause(store: &Store, service: &Service, node: NodeId) -> Option<String> {
-    if is_parked(store, service) {
+/// Returns the reason why the standby of a service takes over only on request.
+pub(super) fn cause(store: &Store, service: &Service, standby: &Standby) -> Option<String> {
+    // The primary sends a copy when the mode changes, which then has the last changes.
+    if is_parked(store, service) && store.tasks_of_service(service.id).all(|task| task.status.state.is_terminal()) {
         return Some(format!("{} is stopped", service.spec.name));
     }
-    let tie = service.tie()?;
-    // A user has tied the service to the node of its standby, which then takes over with all changes.
-    let is_chosen = pin(&service.spec).is_some()
-        && store.node(node).is_some_and(|node| fits_all(&service.spec.task.placement.constraints, node));
-    (!is_chosen).then(|| tie.to_owned())
+    let node = store.node(standby.node);
+    // A user may have tied a service to the node of its standby, which then takes over with all changes.
+    let is_chosen =
+        |spec: &ServiceSpec| pin(spec).is_some() && node.is_some_and(|node| fits_all(&spec.task.placement.constraints, node));
+    let tie = |service: &Service| service.tie().filter(|_cause| !is_chosen(&service.spec)).map(str::to_owned);
+    if let Some(own) = tie(service) {
+        return Some(own);
+    }
+    // A failover of the others would lose changes of a tied service, which could not even follow. A label may request that.
+    let others = other_users(store, service, standby);
+    let mut all = others.iter().map(|user| &*user.service).chain([service]);
+    if all.any(|user| is_requested(&user.spec.labels) && tie(user).is_none()) {
+        return None;
+    }
+    others.iter().find_map(|user| Some(format!("{} shares its volumes, and {}", user.service.spec.name, tie(&user.service)?)))
 }
 
 /// True if a node may have the copy of a service's volumes. All constraints apply, except those that tie it.

@@ -43,6 +43,8 @@ pub struct StandbyFacts<'a> {
     pub is_manual: bool,
     /// True if the node with the copy is down.
     pub is_down: bool,
+    /// Time since the start of the step.
+    pub elapsed: Duration,
     /// The latest report of the primary.
     pub of_primary: Option<&'a StandbyReport>,
     /// The latest report of the node with the copy.
@@ -78,6 +80,8 @@ pub fn judge_standby(standby: &Standby, facts: &StandbyFacts<'_>) -> StandbyVerd
     let request = |report: Option<&StandbyReport>| report.filter(|report| report.version == standby.version)?.request;
     let (of_primary, of_standby) = (request(facts.of_primary), request(facts.of_standby));
     let copy = facts.of_standby.and_then(|report| report.copy);
+    let has_new_copy = facts.of_standby.is_some_and(|report| report.version == standby.version)
+        && copy.is_some_and(|copy| copy.age <= facts.elapsed);
     let is_back = facts.primary == PrimaryState::Ready;
     let is_leaving = facts.primary == PrimaryState::Leaving && standby.accepted_age.is_none();
     match standby.step {
@@ -91,7 +95,7 @@ pub fn judge_standby(standby: &Standby, facts: &StandbyFacts<'_>) -> StandbyVerd
             StandbyVerdict::Enter(StandbyStep::Outdated)
         }
         StandbyStep::Outdated if of_primary == Some(StepRequest::MarkCurrent) => StandbyVerdict::Enter(StandbyStep::Current),
-        StandbyStep::Outdated if standby.is_manual && facts.is_manual && copy.is_some() && !facts.is_down => {
+        StandbyStep::Outdated if standby.is_manual && facts.is_manual && has_new_copy && !facts.is_down => {
             StandbyVerdict::Enter(StandbyStep::Current)
         }
         StandbyStep::Current if standby.is_manual != facts.is_manual => StandbyVerdict::Enter(StandbyStep::Outdated),

@@ -293,3 +293,20 @@ fn replicas_that_share_a_volume_must_fit_on_one_node() {
         );
     }
 }
+
+#[test]
+fn deploy_keeps_the_tie_that_a_takeover_has_moved() {
+    let mut services = vec![service("proxy", &[]), service("db", &["pg"]), service("queue", &["jobs"])];
+    for (one, published) in services.iter_mut().zip(1..) {
+        one.spec.endpoint.ports.push(PortConfig { published, ..port(PublishMode::Host, Some([127, 0, 0, 1])) });
+    }
+    let mut store = swarm();
+    let plan = deploy(&store, goal(services.clone(), &[]));
+    assert_eq!(ties(&plan), [Some(1); 3]);
+    carry_out(&mut store, &plan);
+    for (volume, node) in [("pg", 2), ("jobs", 1)] {
+        simulate_adoption(&store, volume, NodeId(node), Time(1)).into_iter().for_each(|op| write(&mut store, op));
+    }
+    edit(&mut store, "db", |db| db.spec.task.placement.constraints = vec![skep_types::spec::Placement::tie_to(NodeId(2))]);
+    assert_eq!(ties(&deploy(&store, goal(services, &[]))), [Some(2), Some(2), Some(1)]);
+}

@@ -263,11 +263,12 @@ impl<'a> NodeFinder<'a> {
                 && !mount.source.contains("{{")
         };
         // As under Docker, the directory of such a volume is not created.
-        let is_bound_volume = |mount: &Mount| {
-            mount.kind == MountKind::Volume
-                && path_of(mount).starts_with(path)
-                && !(is_bound_to(mount, path) && found.is_some())
-        };
+        if found.is_none() && members.iter().flat_map(|spec| &spec.task.container.mounts).any(|mount| is_bound_to(mount, path))
+        {
+            return Some(Unfit::NoDirectory);
+        }
+        let is_bound_volume =
+            |mount: &Mount| mount.kind == MountKind::Volume && path_of(mount).starts_with(path) && !is_bound_to(mount, path);
         let selected: BTreeSet<&String> =
             services[..self.selected].iter().filter(|one| one.paths.contains(path)).map(|one| &one.spec.name).collect();
         let is_planned = |name: &String| services[..self.selected].iter().any(|one| one.spec.name == *name);

@@ -16,6 +16,7 @@ use super::users::local_volumes;
 use super::{NodeFinder, add_tie, keys};
 use crate::constraint::admits;
 use crate::stack::defaults::uses_host_network;
+use crate::volume::is_held;
 
 /// The constraint for users of the engine's socket.
 const ON_MANAGERS: &str = "node.role==manager";
@@ -81,7 +82,10 @@ impl NodeFinder<'_> {
         let Some(node) = self.host_of(&members) else {
             return self.plan.notices.push((members[0].spec.name.clone(), Notice::NoCommonHost(keys(&members))));
         };
+        let is_free = !members.iter().any(has_constraints);
         for spec in services.iter_mut().map(|service| &mut service.spec).filter(|spec| needs_host(spec)) {
+            // After a takeover by the standby of one service, another tie would move files back.
+            let node = self.tie_of_files(spec).filter(|_own| is_free).unwrap_or(node);
             if add_tie(spec, node) {
                 let cause = PlacementCause::Host(self.hostname(node));
                 self.plan.placements.push((spec.name.clone(), cause));
@@ -120,9 +124,16 @@ impl NodeFinder<'_> {
         }
     }
 
+    /// Returns the node to which a deployed service is tied, if that holds a volume of it.
+    fn tie_of_files(&self, spec: &ServiceSpec) -> Option<NodeId> {
+        let node = self.store.service_by_name(&spec.name)?.spec.task.placement.tie()?;
+        local_volumes(spec).any(|name| is_held(self.store, name, node)).then_some(node)
+    }
+
     /// Prefers the node that the services have, then that of their volumes, then the manager.
     fn host_of(&self, members: &[&StackService]) -> Option<NodeId> {
-        let tie = members.iter().find_map(|one| self.store.service_by_name(&one.spec.name)?.spec.task.placement.tie());
+        let any_tie = || members.iter().find_map(|one| self.store.service_by_name(&one.spec.name)?.spec.task.placement.tie());
+        let tie = members.iter().find_map(|one| self.tie_of_files(&one.spec)).or_else(any_tie);
         let is_away = tie.and_then(|node| self.store.node(node)).is_some_and(|node| !node.accepts_tasks());
         if is_away && !members.iter().any(has_constraints) {
             return tie;

@@ -111,7 +111,7 @@ fn standby_of_a_tied_service_is_outdated_while_its_node_is_down() {
 }
 
 #[test]
-fn tied_service_does_not_cost_another_one_its_failover() {
+fn label_of_another_service_keeps_its_failover() {
     let mut w = Testbed::tied();
     let old = w.standby();
     w.add_other();
@@ -121,6 +121,48 @@ fn tied_service_does_not_cost_another_one_its_failover() {
     w.write(next.ops);
     let standby = &w.store.service(OTHER).unwrap().standbys[0];
     assert_eq!((standby.id, standby.step, standby.is_manual), (old.id, StandbyStep::Outdated, false));
+}
+
+#[test]
+fn sidecar_does_not_take_the_volume_of_a_tied_service_away() {
+    let mut w = Testbed::tied();
+    let old = w.standby();
+    let mut other = ServiceSpec { name: "other".into(), mode: ServiceMode::Replicated { replicas: 1 }, ..empty_spec() };
+    with_standby(&mut other, "pg");
+    other.labels.clear();
+    w.service_of(OTHER, other);
+    w.protect();
+    w.follow(&StandbyReports::new());
+    w.mark(old.primary, NodeState::Down);
+    let other = w.store.service(OTHER).unwrap();
+    assert_eq!(other.standbys, std::slice::from_ref(&old));
+    assert!(advance(&w.store, other, &StandbyReports::new(), w.now, &mut || 0).is_none());
+    let waiting = crate::moving::desired_task(&w.store, w.store.service(S).unwrap(), 1).unwrap();
+    assert_eq!(waiting.remedies(), [Remedy::UseStandby { volume: "pg".into(), node: old.node }]);
+}
+
+#[test]
+fn files_with_lost_changes_are_not_replaced_without_a_command() {
+    let mut w = Testbed::protected(3);
+    let old = w.standby();
+    w.mark(old.primary, NodeState::Down);
+    w.request(old.node, StepRequest::TakeOver, 40);
+    w.request(old.node, StepRequest::Switch, 40);
+    w.mark(old.primary, NodeState::Ready);
+    w.update(|spec| spec.task.placement.constraints = vec![Placement::tie_to(old.primary)]);
+    w.pass(10);
+    let waiting = crate::moving::desired_task(&w.store, w.store.service(S).unwrap(), 1).unwrap();
+    assert_eq!(waiting.remedies()[0], Remedy::Move { volume: "pg".into(), node: old.primary, replace: true });
+}
+
+#[test]
+fn copy_from_before_a_stop_is_not_up_to_date() {
+    let mut w = Testbed::protected(3);
+    w.stop_with_files();
+    let Standby { id, version, node, .. } = w.standby();
+    let copy = Some(CopyAge { age: Duration::from_secs(40), ..CopyAge::default() });
+    w.follow(&[(node, vec![StandbyReport { id, version, copy, ..StandbyReport::default() }])].into());
+    assert_eq!((w.standby().step, w.standby().is_manual), (StandbyStep::Outdated, true));
 }
 
 #[test]
