@@ -122,7 +122,8 @@ impl Host {
 
     fn follow(&mut self, own: usize, record: Standby, now: Duration) {
         match &mut self.stored {
-            Some((known, _)) if (known.id, known.version) >= (record.id, record.version) => {}
+            // An outdated standby changes its mode without a new version.
+            Some((known, _)) if (known.id, known.version) > (record.id, record.version) => {}
             Some((known, _)) if known.id == record.id => {
                 match &mut self.role {
                     Some(Role::Primary(lease)) => lease.follow(record.step, record.version),
