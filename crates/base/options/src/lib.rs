@@ -26,13 +26,13 @@ use skep_types::file::{FileKind, StoredFile};
 use skep_types::hosts::HostOptions;
 use skep_types::object::Service;
 use skep_types::spec::{Labels, ServiceSpec};
+use skep_types::standby::StandbySettings;
 
 use self::backup::Backup;
 pub use self::labels::*;
 use self::scale::Scale;
 use self::schedule::Schedule;
 pub use self::spelling::value;
-use self::standby::StandbySettings;
 
 /// Labels of services whose value is the name of a secret or config.
 pub const FILE_LABELS: [(&str, FileKind); 4] = [
@@ -102,7 +102,7 @@ impl ServiceOptions {
             schedule: Schedule::read(spec),
             scale: Scale::read(spec),
             backup: Backup::read(spec),
-            standby: StandbySettings::read(spec),
+            standby: standby::read(spec),
             others: check_values(&without_kept(&spec.labels, &spec.labels)),
         }
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use skep_types::object::Service;
 use skep_types::spec::{Labels, MountKind, ServiceMode, ServiceSpec};
-use skep_types::standby::CopyTimes;
+use skep_types::standby::{CopyTimes, StandbySettings};
 use skep_types::volume::on_node;
 use skep_types::volume_record::slot_name;
 use skep_units::duration;
@@ -12,7 +12,7 @@ use skep_units::duration;
 use crate::volume::max_tasks;
 use crate::{VOLUME_WAIT, shares_volumes, volume_wait};
 
-/// Max tasks of a service with standbys. Each step of a standby writes all of them to the managers' log.
+/// Max tasks of a service with standbys. Each has its own standby, and a host has room for few.
 const MAX_TASKS: u64 = 16;
 /// Defaults of the times.
 const DEFAULT_TIMES: CopyTimes =
@@ -58,15 +58,6 @@ pub fn interval(service: &Labels) -> Duration {
     service.get(INTERVAL).and_then(|text| duration::parse_positive(text).ok()).unwrap_or(DEFAULT_TIMES.interval)
 }
 
-/// The settings of a service's standbys.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct StandbySettings {
-    /// The times of the copies.
-    pub times: CopyTimes,
-    /// Max age of a copy with which a standby takes over automatically.
-    pub max_age: Duration,
-}
-
 /// Checks that each slot has volumes of its own that another node can use.
 fn check_volumes(spec: &ServiceSpec) -> Result<(), String> {
     let (ServiceMode::Replicated { .. }, Some(tasks)) = (&spec.mode, max_tasks(spec)) else {
@@ -103,44 +94,40 @@ fn check_volumes(spec: &ServiceSpec) -> Result<(), String> {
     Ok(())
 }
 
-impl StandbySettings {
-    /// Reads the labels of a service. Returns `None` if its tasks have no standbys.
-    ///
-    /// # Errors
-    /// Returns a text that names the wrong label and the correct setting.
-    pub(crate) fn read(spec: &ServiceSpec) -> Result<Option<Self>, String> {
-        if !is_requested(&spec.labels) {
-            return match [INTERVAL, FREEZE, MAX_AGE].into_iter().find(|label| spec.labels.contains_key(*label)) {
-                // With `1`, a user has switched the standbys off, and may switch them on again.
-                Some(label) if !spec.labels.contains_key(COPIES) => {
-                    Err(format!("label {label} has no effect without {COPIES}=2"))
-                }
-                _ => Ok(None),
-            };
-        }
-        check_volumes(spec).map_err(|e| format!("label {COPIES}=2: {e}"))?;
-        // The syntax is checked together with the names of all labels.
-        let get = |label: &str| spec.labels.get(label).and_then(|text| duration::parse_positive(text).ok());
-        let wrong = |label: &str, rule: &str| {
-            Err(format!("label {label}={}: the value must be {rule}", spec.labels.get(label).map_or("", String::as_str)))
+/// Reads the labels of a service. Returns `None` if its tasks have no standbys.
+///
+/// # Errors
+/// Returns a text that names the wrong label and the correct setting.
+pub(crate) fn read(spec: &ServiceSpec) -> Result<Option<StandbySettings>, String> {
+    if !is_requested(&spec.labels) {
+        return match [INTERVAL, FREEZE, MAX_AGE].into_iter().find(|label| spec.labels.contains_key(*label)) {
+            // With `1`, a user has switched the standbys off, and may switch them on again.
+            Some(label) if !spec.labels.contains_key(COPIES) => Err(format!("label {label} has no effect without {COPIES}=2")),
+            _ => Ok(None),
         };
-        let interval = interval(&spec.labels);
-        let freeze = get(FREEZE).unwrap_or(DEFAULT_TIMES.freeze);
-        if interval < MIN_INTERVAL {
-            return wrong(INTERVAL, "at least 1s");
-        }
-        if freeze > MAX_FREEZE {
-            return wrong(FREEZE, "at most 30s");
-        }
-        if volume_wait(&spec.labels).is_some_and(|wait| wait < MIN_WAIT) {
-            return wrong(VOLUME_WAIT, "at least 1m, or the task would start with empty volumes before its standby takes over");
-        }
-        let max_age = get(MAX_AGE).unwrap_or(DEFAULT_MAX_AGE.max(interval.saturating_mul(2)));
-        if max_age <= interval {
-            return wrong(MAX_AGE, &format!("longer than {INTERVAL}, which is {}", span(interval)));
-        }
-        Ok(Some(Self { times: CopyTimes { interval, freeze, can_grow: get(FREEZE).is_none() }, max_age }))
     }
+    check_volumes(spec).map_err(|e| format!("label {COPIES}=2: {e}"))?;
+    // The syntax is checked together with the names of all labels.
+    let get = |label: &str| spec.labels.get(label).and_then(|text| duration::parse_positive(text).ok());
+    let wrong = |label: &str, rule: &str| {
+        Err(format!("label {label}={}: the value must be {rule}", spec.labels.get(label).map_or("", String::as_str)))
+    };
+    let interval = interval(&spec.labels);
+    let freeze = get(FREEZE).unwrap_or(DEFAULT_TIMES.freeze);
+    if interval < MIN_INTERVAL {
+        return wrong(INTERVAL, "at least 1s");
+    }
+    if freeze > MAX_FREEZE {
+        return wrong(FREEZE, "at most 30s");
+    }
+    if volume_wait(&spec.labels).is_some_and(|wait| wait < MIN_WAIT) {
+        return wrong(VOLUME_WAIT, "at least 1m, or the task would start with empty volumes before its standby takes over");
+    }
+    let max_age = get(MAX_AGE).unwrap_or(DEFAULT_MAX_AGE.max(interval.saturating_mul(2)));
+    if max_age <= interval {
+        return wrong(MAX_AGE, &format!("longer than {INTERVAL}, which is {}", span(interval)));
+    }
+    Ok(Some(StandbySettings { times: CopyTimes { interval, freeze, can_grow: get(FREEZE).is_none() }, max_age }))
 }
 
 /// Formats a duration in whole seconds, as in a label.

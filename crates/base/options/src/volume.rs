@@ -76,6 +76,13 @@ pub fn keep_one_copy(old: &ServiceSpec, new: &mut ServiceSpec) {
     }
 }
 
+/// Returns the names of all volumes that a slot has on its node, with or without a record.
+#[must_use]
+pub fn slot_volumes(service: &Service, slot: u64) -> BTreeSet<String> {
+    let (spec, id) = (&service.spec, service.id.to_string());
+    on_node(&spec.task.container).filter_map(|name| slot_name(spec, &id, name, slot, "")).collect()
+}
+
 /// Returns the names of the volumes with records for a task in a slot. Names under which several tasks have their own files on their own
 /// nodes have no record, and neither have names that depend on the node or the task.
 #[must_use]

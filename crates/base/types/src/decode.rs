@@ -14,6 +14,7 @@ use crate::recovery::SwarmBackup;
 use crate::site::{Issuer, Site};
 use crate::spec::TaskSpec;
 use crate::stack::{Stack, StoredStack};
+use crate::volume_set::VolumeSet;
 
 /// An object that managers store.
 pub trait Decode: Sized {
@@ -50,5 +51,6 @@ decode!(
     StoredStack,
     SwarmBackup,
     Task,
-    TaskSpec
+    TaskSpec,
+    VolumeSet
 );

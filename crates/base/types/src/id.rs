@@ -209,6 +209,11 @@ id! {
     MoveId
 }
 id! {
+    /// Id of a [set of volumes](crate::volume_set).
+    #[derive(PartialOrd, Ord)]
+    SetId
+}
+id! {
     /// Origin of a volume's files; see [`crate::stamp::Stamp`]. 0 for files and backups of earlier releases.
     #[derive(PartialOrd, Ord)]
     OriginId

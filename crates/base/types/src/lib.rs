@@ -93,10 +93,11 @@ pub mod volume;
 pub mod volume_call;
 pub mod volume_names;
 pub mod volume_record;
+pub mod volume_set;
 pub mod watch;
 pub mod wireguard;
 
-pub use id::{ClusterId, FileId, MoveId, NetworkId, NodeId, OriginId, ServiceId, StreamId, TaskId};
+pub use id::{ClusterId, FileId, MoveId, NetworkId, NodeId, OriginId, ServiceId, SetId, StreamId, TaskId};
 pub use net::{IpNet, Ipv4Net, Ipv6Net};
 pub use secret::Secret;
 pub use skep_units::hostport;

@@ -11,6 +11,7 @@
 //! | up to `ef26a38` | volumes have no records | `plan::volume::migrations`; for running tasks, `plan::volume::adopt` |
 //! | `ef26a38` | quotes and comments in a key file are a part of the key | `units::key_file::migrations` |
 //! | `7901d73e` | the options of `skep protect` are labels of services | `options::migrations` |
+//! | up to `7901d73e` | services store standbys, moves and failovers | `state::sets::migrations`; while such a manager remains, `plan::sets::migrations` |
 //!
 //! Three older forms are read as they are: names of backups without a salt (`backup::format`), the directory `etc` of a container
 //! (`engine::container`), and host names without a priority (`manager::control::hosts::sharing`).

@@ -57,14 +57,17 @@ impl MoveStep {
     }
 }
 
-/// The move of a task's volumes to another node. A service keeps its latest one.
+/// The move of volumes to another node. A set keeps its latest one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeMove {
     /// Identifies the move in orders for nodes.
     pub id: MoveId,
     /// Names of the volumes.
     pub volumes: Vec<String>,
-    /// Slot of the task.
+    /// The service whose task the move awaits on the target. The move continues if it is removed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<ServiceId>,
+    /// Slot of that task.
     pub slot: u64,
     /// The source.
     pub from: NodeId,
@@ -106,11 +109,18 @@ pub struct VolumeMove {
 impl VolumeMove {
     /// Returns the first state of a move that a user has requested. The sizes are not known yet.
     #[must_use]
-    pub fn new(id: MoveId, volumes: Vec<String>, slot: u64, (from, to): (NodeId, NodeId), now: Time) -> Self {
+    pub fn new(
+        id: MoveId,
+        volumes: Vec<String>,
+        user: Option<(ServiceId, u64)>,
+        (from, to): (NodeId, NodeId),
+        now: Time,
+    ) -> Self {
         Self {
             id,
             volumes,
-            slot,
+            service: user.map(|(service, _)| service),
+            slot: user.map_or(0, |(_, slot)| slot),
             from,
             to,
             size: None,
@@ -334,9 +344,9 @@ pub enum MoveRequest {
 pub struct MoveView {
     /// The move.
     pub state: VolumeMove,
-    /// Id of the service.
+    /// Id of the service. 0 without one.
     pub service: ServiceId,
-    /// Name of the service.
+    /// Name of the service. Empty without one.
     pub service_name: String,
     /// Number of bytes that the source has sent in the current pass.
     #[serde(default)]

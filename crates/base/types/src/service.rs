@@ -129,21 +129,22 @@ pub struct Service {
     /// Time at which a user requested that the tasks are spread over the nodes again. `None` when that is done.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rebalance: Option<Time>,
-    /// The latest move of volumes to another node.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub volume_move: Option<Box<VolumeMove>>,
     /// The standbys and backups that the settings of the swarm give it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub protection: Option<Box<SwarmProtection>>,
     /// State of the scheduled backups. `None` if it makes none, for example because another service backs up its volumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<Box<BackupSchedule>>,
-    /// Copies of the tasks' volumes on other nodes, at most one for each slot.
+    /// The standbys of its [sets](crate::volume_set). This field and the next two are filled in answers to clients. The tables have them
+    /// only while a manager runs the previous release, and decisions read the sets.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub standbys: Vec<Standby>,
-    /// The standbys that have taken over, oldest first. The number of entries is limited.
+    /// The failovers of its sets, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failovers: Vec<Failover>,
+    /// The latest move of its sets.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volume_move: Option<Box<VolumeMove>>,
 }
 
 impl Service {
@@ -172,6 +173,18 @@ impl Service {
             standbys: Vec::new(),
             failovers: Vec::new(),
         }
+    }
+
+    /// True if it has any of the fields that belong to its sets.
+    #[must_use]
+    pub fn has_set_state(&self) -> bool {
+        !self.standbys.is_empty() || !self.failovers.is_empty() || self.volume_move.is_some()
+    }
+
+    /// Returns the service without the fields that belong to its sets.
+    #[must_use]
+    pub fn without_set_state(self) -> Self {
+        Self { standbys: Vec::new(), failovers: Vec::new(), volume_move: None, ..self }
     }
 
     /// Returns the current iteration of a job. `None` for services that are not jobs.

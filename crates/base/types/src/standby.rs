@@ -9,6 +9,10 @@ use serde::{Deserialize, Serialize};
 use crate::moving::ImageOrder;
 use crate::{MoveId, NodeId, Time};
 
+/// Max standbys in which a node has a part. Each needs memory for the hashes of its blocks, and the kernel runs at most 64 programs that
+/// watch disks.
+pub const MAX_DUTIES: usize = 60;
+
 /// State of a standby.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StandbyStep {
@@ -35,12 +39,12 @@ impl StandbyStep {
     }
 }
 
-/// The standby of a slot. Its nodes never change: another node gets a standby with another id.
+/// The standby of a set of volumes. Its nodes never change: another node gets a standby with another id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Standby {
     /// Identifies the standby in orders and passes.
     pub id: MoveId,
-    /// Slot of the task.
+    /// The slot with which it is [shown](crate::object::Service::standbys).
     pub slot: u64,
     /// Names of the volumes, without placeholders.
     pub volumes: Vec<String>,
@@ -63,7 +67,7 @@ pub struct Standby {
     /// A user has ordered the takeover, and accepts a copy of this age.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepted_age: Option<Duration>,
-    /// The service is stopped, or tied to the primary. It needs no lease, so the standby takes over only when a user orders that.
+    /// No service could continue on the node with the copy. The primary needs no lease, so the standby takes over only when a user orders that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_manual: bool,
 }
@@ -73,7 +77,7 @@ pub struct Standby {
 pub struct Failover {
     /// Id of the standby.
     pub id: MoveId,
-    /// Slot of the task.
+    /// The slot with which it is [shown](crate::object::Service::failovers).
     pub slot: u64,
     /// The former primary.
     pub from: NodeId,
@@ -110,6 +114,15 @@ pub struct CopyTimes {
     /// No user has chosen `freeze`, so the primary permits more if no copy succeeds with it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub can_grow: bool,
+}
+
+/// The settings of a standby.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StandbySettings {
+    /// The times of the copies.
+    pub times: CopyTimes,
+    /// Max age of a copy with which a standby takes over automatically.
+    pub max_age: Duration,
 }
 
 /// The part of one node in a standby.

@@ -11,8 +11,6 @@ use crate::{ServiceId, TaskId};
 
 /// Start of the stored name of a container's job. Users cannot give a service a name with a dot.
 const CONTAINER: &str = "container.";
-/// Start of the stored name of a carrier. No name of a container begins with a dot.
-const CARRIER: &str = "container..";
 /// Label of the volumes and networks that were created through a swarm socket.
 pub const OWNER_LABEL: &str = "com.skep.swarm-host";
 /// Name of the overlay network that clients know as `bridge`. Only networks with [`OWNER_LABEL`] can have a dot in their name.
@@ -43,66 +41,32 @@ pub enum JobChange {
     Reserve(Resources),
 }
 
-/// The kind of an entry in the table of services.
-///
-/// The stored name encodes it, because that is the only part which tasks share with their service.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ServiceKind<'a> {
-    /// A service of users.
-    Service,
-    /// The hidden job of the container with this name.
-    Container(&'a str),
-    /// A hidden job without a container, which stores the move of a volume that no service uses.
-    Carrier,
-}
-
-impl<'a> ServiceKind<'a> {
-    fn of(stored: &'a str) -> Self {
-        match stored.strip_prefix(CONTAINER) {
-            None => Self::Service,
-            Some(_) if stored.starts_with(CARRIER) => Self::Carrier,
-            Some(name) => Self::Container(name),
-        }
-    }
-}
-
 /// Returns the stored name for the job of a container. Those of all hidden jobs follow that for the empty name, without a gap.
 #[must_use]
 pub fn job_name(container: &str) -> String {
     format!("{CONTAINER}{container}")
 }
 
-/// Returns the stored name of a carrier.
-#[must_use]
-pub fn carrier_name(id: ServiceId) -> String {
-    format!("{CARRIER}{id}")
-}
-
 impl ServiceSpec {
-    /// True for the job of a container, and for a carrier.
+    /// Returns the name of the container if this is its hidden job. The stored name has it, because that is the only part which tasks
+    /// share with their service.
+    #[must_use]
+    pub fn container_name(&self) -> Option<&str> {
+        self.name.strip_prefix(CONTAINER)
+    }
+
+    /// True for the job of a container.
     #[must_use]
     pub fn is_hidden(&self) -> bool {
-        ServiceKind::of(&self.name) != ServiceKind::Service
+        self.container_name().is_some()
     }
 }
 
 impl Service {
-    /// Returns its kind.
-    #[must_use]
-    pub fn kind(&self) -> ServiceKind<'_> {
-        ServiceKind::of(&self.spec.name)
-    }
-
     /// See [`ServiceSpec::is_hidden`].
     #[must_use]
     pub fn is_hidden(&self) -> bool {
         self.spec.is_hidden()
-    }
-
-    /// True for [`ServiceKind::Carrier`].
-    #[must_use]
-    pub fn is_carrier(&self) -> bool {
-        self.kind() == ServiceKind::Carrier
     }
 }
 
@@ -110,7 +74,7 @@ impl Task {
     /// True for the task of a container's job.
     #[must_use]
     pub fn is_container(&self) -> bool {
-        matches!(ServiceKind::of(&self.service_name), ServiceKind::Container(_))
+        self.service_name.starts_with(CONTAINER)
     }
 }
 
@@ -133,8 +97,8 @@ mod tests {
 
     #[test]
     fn stored_names_keep_their_kind() {
-        assert_eq!(ServiceKind::of(&job_name("a.b")), ServiceKind::Container("a.b"));
-        assert_eq!(ServiceKind::of(&carrier_name(ServiceId(1))), ServiceKind::Carrier);
-        assert_eq!(["container", "container_web"].map(ServiceKind::of), [ServiceKind::Service; 2]);
+        let named = |name: &str| ServiceSpec { name: name.to_owned(), ..ServiceSpec::default() };
+        assert_eq!(named(&job_name("a.b")).container_name(), Some("a.b"));
+        assert_eq!(["container", "container_web"].map(|name| named(name).is_hidden()), [false; 2]);
     }
 }

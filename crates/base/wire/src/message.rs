@@ -104,6 +104,9 @@ pub enum ControlCall {
         raft_id: u64,
         /// Listen address of the new manager, `ip:port`.
         addr: String,
+        /// Newest format of objects that it reads. 0 for releases up to 0.3.0.
+        #[serde(default)]
+        format: u32,
     },
     /// A node renews its certificate. Forwarded by the manager that it contacted.
     Renew {

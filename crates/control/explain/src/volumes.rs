@@ -9,7 +9,7 @@ use skep_types::control::TaskView;
 use skep_types::moving::MoveStep;
 use skep_types::object::{Node, NodeState, Service};
 use skep_types::reason::Wait;
-use skep_types::spec::{Availability, ContainerSpec, Placement, ServiceSpec};
+use skep_types::spec::{Availability, ContainerSpec, ServiceSpec};
 use skep_types::standby::StandbyStep;
 use skep_types::volume::on_node;
 use skep_types::volume_record::{MAX_SLOT, Remedy, VolumeRecord, slot_name};
@@ -88,7 +88,7 @@ pub(crate) fn earlier_backups(remedies: &[Remedy], status: &ServiceStatus) -> Op
     })
 }
 
-/// Returns the way to the copy of a standby that has ended, for example with `skep down`. Only its node knows about it, and it is usually
+/// Returns the way to the copy of a standby that has ended, for example because a volume was added. Only its node knows about it, and it is usually
 /// newer than the last backup.
 pub(crate) fn kept_copy(remedies: &[Remedy], status: &ServiceStatus) -> Option<String> {
     let [Remedy::Restore { volume, .. } | Remedy::Use { volume, .. }, ..] = remedies else { return None };
@@ -140,7 +140,7 @@ pub(crate) fn other_files<'a>(service: &Service, tasks: impl Iterator<Item = &'a
         let is_absent = |name: &mut String| !name.contains("{{") && other.volume(name).is_some_and(|one| one.files.is_none());
         let absent: Vec<String> = volumes.extract_if(.., is_absent).collect();
         let (own, since) = (swarm.name(task.node), clock(since, swarm.now));
-        let pin = service.spec.task.placement.constraints.iter().find(|constraint| Placement::names_node(constraint));
+        let pin = service.spec.task.placement.pin();
         let repin = if pin.is_some() { " --repin" } else { "" };
         Some([
             format!(
@@ -337,7 +337,7 @@ mod tests {
     fn move_is_described_until_a_day_after_its_cancellation() {
         let (nodes, since) = ([node("node1"), node("node2")], at("2020-01-01T14:04:00Z"));
         let line = |step, later| {
-            let begun = VolumeMove::new(MoveId(1), vec!["pg".to_owned()], 1, (node_id("node1"), node_id("node2")), since);
+            let begun = VolumeMove::new(MoveId(1), vec!["pg".to_owned()], None, (node_id("node1"), node_id("node2")), since);
             let volume_move = Some(Box::new(VolumeMove { step, error: Some("full".to_owned()), ..begun }));
             moving(&Service { volume_move, ..db(&[]) }, true, &swarm(&nodes, since.after(later)))
         };

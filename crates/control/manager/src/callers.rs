@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn managers_join_and_report_only_for_themselves() {
-        let join = |node| ControlCall::JoinRaft { node, raft_id: 1, addr: String::new() };
+        let join = |node| ControlCall::JoinRaft { node, raft_id: 1, addr: String::new(), format: 0 };
         let presence = |manager| {
             let loads = LoadReport::default();
             ControlCall::Presence { manager, nodes: vec![], steady: None, busy: vec![], follows: 0, loads, images: vec![] }

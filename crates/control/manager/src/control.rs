@@ -38,6 +38,7 @@ pub(crate) use hosts::{OwnCertificates, needs_dns_hook, status as entry_status};
 pub(crate) use lookup::{network as find_network, node as find_node, service as find_service, task as find_task};
 pub(crate) use moving::follow_constraints;
 pub(crate) use network::add as add_network;
+pub(crate) use node::check_old_manager;
 pub(crate) use node::removal as node_removal;
 pub(crate) use service::{DecisionError, add as add_service, delete as delete_service, replace_spec};
 pub(crate) use validate::reads_of_files;
@@ -106,8 +107,12 @@ pub(crate) async fn answer(shared: &Shared, r: ControlRequest) -> Result<Control
             drop(store);
             service::create(shared, *spec).await
         }
-        ControlRequest::ListServices => Ok(ControlResponse::Services(store.visible_services().cloned().collect())),
-        ControlRequest::GetService { target } => lookup::service(&store, &target).map(|x| ControlResponse::Services(vec![x])),
+        ControlRequest::ListServices => {
+            Ok(ControlResponse::Services(store.visible_services().map(|service| store.shown(service)).collect()))
+        }
+        ControlRequest::GetService { target } => {
+            lookup::service(&store, &target).map(|x| ControlResponse::Services(vec![store.shown(&x)]))
+        }
         ControlRequest::UpdateService { target, version, spec, rollback } => {
             service::update(shared, &target, version, &spec, rollback).await
         }

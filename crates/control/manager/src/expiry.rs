@@ -65,7 +65,7 @@ fn removal(store: &Store, objects: &[ObjectKey], now: Time) -> Vec<Op> {
             ObjectKey::Network(id) => ops.push(Op::DeleteNetwork(*id)),
             ObjectKey::File(id) => ops.push(Op::DeleteFile(*id)),
             // Other objects have no end.
-            ObjectKey::Cluster | ObjectKey::Node(_) | ObjectKey::Task(_) | ObjectKey::Revision(..) => {}
+            ObjectKey::Cluster | ObjectKey::Node(_) | ObjectKey::Task(_) | ObjectKey::Revision(..) | ObjectKey::Set(_) => {}
         }
         for op in &ops {
             // If an operation is impossible, the tables reject the transaction, and the next round decides again.

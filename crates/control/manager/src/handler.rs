@@ -12,6 +12,7 @@ use skep_raft::{Leadership, Member, MemberAddress, MessageKind, ProposeError, Tr
 use skep_types::NodeId;
 use skep_types::backoff::Backoff;
 use skep_types::control::{CertificateRequest, Code, ControlError, ControlRequest, IssuedCertificate};
+use skep_types::migrations::PREVIOUS;
 use skep_types::object::{ManagerStatus, Node};
 use skep_types::session::ManagerMessage;
 use skep_types::spec::Role;
@@ -61,7 +62,7 @@ impl Shared {
             call => call,
         };
         if !self.is_leading() {
-            if let ControlCall::JoinRaft { node, raft_id, addr } = &call
+            if let ControlCall::JoinRaft { node, raft_id, addr, .. } = &call
                 && !self.is_foreign(*raft_id, *node)
                 && !self.has_leader()
             {
@@ -86,8 +87,8 @@ impl Shared {
                 Ok(false) => Err(another_leads()),
                 Err(e) => Err(e),
             },
-            ControlCall::JoinRaft { node, raft_id, addr } => {
-                self.add_manager(node, raft_id, addr).await.map(|()| ControlAnswer::Joined)
+            ControlCall::JoinRaft { node, raft_id, addr, format } => {
+                self.add_manager(node, raft_id, addr, format).await.map(|()| ControlAnswer::Joined)
             }
             ControlCall::Renew { node, csr } => ca::renew(self, node, &csr).map(ControlAnswer::Certificate),
             ControlCall::Issue(r) => ca::issue(self, &r).await.map(ControlAnswer::Certificate),
@@ -257,7 +258,7 @@ impl Shared {
     }
 
     /// Adds a new manager to the raft group.
-    async fn add_manager(&self, node: NodeId, raft_id: u64, addr: String) -> Result<(), ControlError> {
+    async fn add_manager(&self, node: NodeId, raft_id: u64, addr: String, format: u32) -> Result<(), ControlError> {
         if self.is_foreign(raft_id, node) {
             return Err(rpc(Code::PermissionDenied, format!("the raft id of node {node} belongs to another manager")));
         }
@@ -271,6 +272,11 @@ impl Shared {
             |n: &&Arc<Node>| n.role == Role::Manager && n.spec.role == Role::Manager && n.retired_raft_id != raft_id;
         let stored = self.store().node(node).filter(is_manager).cloned().ok_or_else(|| not_a_manager(node))?;
         let has_joined = stored.manager.as_ref().is_some_and(|m| m.raft_id == raft_id);
+        if format == 0 && !has_joined {
+            // The leader then writes only what that release reads, also before the node has described itself.
+            self.edit_node(node, |n| n.description.form = PREVIOUS.objects).await.map_err(WriteError::into_control)?;
+            control::check_old_manager(&self.store(), "the new manager")?;
+        }
         let has_moved = has_joined && stored.manager.as_ref().is_some_and(|status| status.addr != addr);
         let ip = skep_types::hostport::split(&addr).0.parse();
         if has_moved && ip.is_ok_and(|ip| dispatch::duplicates::is_foreign_address(self, &stored, ip)) {

@@ -11,6 +11,7 @@ mod sources;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
+use skep_plan::moving;
 use skep_plan::transfers::Fetches;
 use skep_state::Store;
 use skep_types::NodeId;
@@ -207,15 +208,16 @@ fn holder(node: &Node, image: HeldImage) -> ImageHolder {
 /// no longer need it. A task that moves to the node with its volumes, or has its standby there, needs it in advance.
 fn needs(store: &Store, node: NodeId, image: &str) -> bool {
     let has_image = |spec: &TaskSpec| spec.pins().any(|(pin, _)| pin.id == image) || sources::refers_to(spec, image);
-    let moves_here =
-        |service: &Service| service.volume_move.as_deref().is_some_and(|state| state.to == node && !state.step.is_final());
+    let moving = store
+        .moves()
+        .filter(|(_, state)| state.to == node && !state.step.is_final())
+        .filter_map(|(_, state)| moving::service(store, state));
+    let copied = store.standbys().filter(|(_, standby)| standby.node == node).flat_map(|(set, _)| store.users_of_set(set));
     let mut tasks =
         store.tasks_of_node(node).filter(|task| task.desired <= TaskState::Complete && !task.status.state.is_terminal());
     tasks.any(|task| store.revision(task.service, task.revision).is_some_and(|spec| has_image(spec)))
-        || store
-            .moving()
-            .filter(|service| moves_here(service))
-            .chain(store.with_standbys().filter(|service| service.standbys.iter().any(|standby| standby.node == node)))
+        || moving
+            .chain(copied.map(|(service, _)| service))
             .any(|service| store.revision(service.id, service.revision).is_some_and(|spec| has_image(spec)))
 }
 

@@ -13,7 +13,7 @@ use skep_types::container::Event;
 use skep_types::control::{Code, ControlError, ControlRequest, ControlResponse, IssuedCertificate};
 use skep_types::host::LogOptions;
 use skep_types::logs::{LogItem, LogTarget};
-use skep_types::object::{Cluster, ManagerStatus, Meta, Network, Node, TlsInfo};
+use skep_types::object::{Cluster, ManagerStatus, Meta, Network, Node, OBJECT_FORMAT, TlsInfo};
 use skep_types::spec::{Availability, ClusterSpec, NetworkSpec, Role};
 use skep_types::watch::ManagerGroup;
 use skep_types::{ClusterId, Ipv4Net, NetworkId, NodeId, Secret};
@@ -281,7 +281,7 @@ impl Manager {
     #[boxed]
     pub async fn join(&self, managers: &[String]) -> Result<(), ManagerError> {
         let c = &self.shared.config;
-        let call = ControlCall::JoinRaft { node: c.node, raft_id: c.raft_id, addr: c.addr.clone() };
+        let call = ControlCall::JoinRaft { node: c.node, raft_id: c.raft_id, addr: c.addr.clone(), format: OBJECT_FORMAT };
         let end = tokio::time::Instant::now() + Duration::from_secs(18);
         let unavailable = |text: String| rpc(Code::Unavailable, text);
         let mut last = unavailable("no other manager is known".to_owned());
@@ -336,7 +336,7 @@ impl Manager {
         if noted && self.members().iter().any(known) {
             return Ok(());
         }
-        let call = ControlCall::JoinRaft { node: c.node, raft_id: c.raft_id, addr: c.addr.clone() };
+        let call = ControlCall::JoinRaft { node: c.node, raft_id: c.raft_id, addr: c.addr.clone(), format: OBJECT_FORMAT };
         let mut stop = self.shared.stop.subscribe();
         let answer = tokio::select! {
             biased;

@@ -8,14 +8,14 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use skep_options::VOLUME_BEFORE;
-use skep_plan::moving::{Reports, Verdict, change, judge, source_order, target_order, wanted};
+use skep_plan::moving::{Reports, Verdict, change, judge, service, source_order, target_order, wanted};
 use skep_plan::volume::{User, tied};
 use skep_state::{Store, Transaction};
 use skep_types::control::{Code, ControlError};
 use skep_types::moving::{MoveStep, OrderState, VolumeAction, VolumeMove, VolumeOrder, VolumeReport};
-use skep_types::object::{Service, Task, TaskState};
+use skep_types::object::{Task, TaskState};
 use skep_types::sync::lock;
-use skep_types::{MoveId, NodeId, ServiceId};
+use skep_types::{MoveId, NodeId};
 use skep_wire::WireError;
 use tokio::sync::Notify;
 
@@ -90,10 +90,9 @@ async fn begin_wanted(shared: &Shared) {
 async fn follow_all(shared: &Arc<Shared>) {
     let (mut running, mut known) = (FuturesUnordered::new(), BTreeSet::new());
     loop {
-        for service in shared.store().moving() {
-            let Some(id) = service.volume_move.as_ref().map(|state| state.id) else { continue };
+        for id in shared.store().moves().map(|(_, state)| state.id) {
             if known.len() < MAX_MOVES && known.insert(id) {
-                running.push(follow(shared, service.id, id));
+                running.push(follow(shared, id));
             }
         }
         tokio::select! {
@@ -133,46 +132,44 @@ pub(crate) async fn order(shared: &Shared, node: NodeId, order: VolumeOrder) -> 
     send(&client(shared, node)?, order).await
 }
 
-/// Returns the current state of a move. `None` if it is complete, or the service was removed.
-fn find(store: &Store, service: ServiceId, id: MoveId) -> Option<(Arc<Service>, VolumeMove)> {
-    let service = store.service(service)?;
-    let state = service.volume_move.as_deref().filter(|state| state.id == id && !state.is_confirmed)?;
-    Some((Arc::clone(service), state.clone()))
+/// Returns the current state of a move. `None` if it is complete.
+fn find(store: &Store, id: MoveId) -> Option<VolumeMove> {
+    store.open_move(id).map(|(_, state)| state.clone())
 }
 
 /// Carries out a move to its end. Returns its id.
-async fn follow(shared: &Arc<Shared>, service: ServiceId, id: MoveId) -> MoveId {
+async fn follow(shared: &Arc<Shared>, id: MoveId) -> MoveId {
     // Connections stay open during a move only.
     let mut clients: BTreeMap<NodeId, VolumeClient> = BTreeMap::new();
     let (mut reports, mut last) = (Reports::default(), None::<VolumeMove>);
-    while let Some((service, state)) = find(&shared.store(), service, id) {
+    while let Some(state) = find(&shared.store(), id) {
         if last.replace(state.clone()).is_none_or(|last| last.step != state.step) {
             reports = Reports::default();
         }
         if state.step == MoveStep::Preparing && reports.command.is_none() {
-            reports.command = Some(prepare(shared, &service, &state).await);
+            reports.command = Some(prepare(shared, &state).await);
         }
-        ask(shared, &mut clients, &service, &state, &mut reports).await;
+        ask(shared, &mut clients, &state, &mut reports).await;
         if let Some(report) = &reports.source {
             shared.moves.lock().insert(id, report.sent);
         }
         let decided = shared.decide(|store| -> Result<_, WriteError> {
             let now = shared.clock.now();
             // A user may have cancelled the move meanwhile.
-            let current = find(store, service.id, id).filter(|(_, current)| current.step == state.step);
-            let next = current.and_then(|(service, current)| {
-                let verdict = judge(store, &service, &current, &reports, now);
-                log(&service, &current, &verdict);
-                change(store, &service, &current, verdict, now)
+            let current = store.open_move(id).filter(|(_, current)| current.step == state.step);
+            let next = current.and_then(|(set, current)| {
+                let verdict = judge(store, current, &reports, now);
+                log(current, &verdict);
+                change(store, set, verdict, now)
             });
             Ok((next.unwrap_or_else(|| Transaction::new(now, vec![], vec![])), ()))
         });
         if let Err(error) = decided.await {
-            tracing::warn!(%error, service = %service.id, "volumes: cannot store the next step of a move; trying again");
+            tracing::warn!(%error, volumes = ?state.volumes, "volumes: cannot store the next step of a move; trying again");
         }
         let has_failed =
             |report: &Option<VolumeReport>| report.as_ref().is_some_and(|report| matches!(report.state, OrderState::Failed(_)));
-        let is_cancelled = find(&shared.store(), service.id, id).is_some_and(|(_, next)| next.step == MoveStep::Cancelled);
+        let is_cancelled = find(&shared.store(), id).is_some_and(|next| next.step == MoveStep::Cancelled);
         tokio::time::sleep(match state.step {
             // The target's disk may be full of what it has received.
             step if is_cancelled && step != MoveStep::Cancelled => INTERVAL.1,
@@ -192,7 +189,7 @@ async fn follow(shared: &Arc<Shared>, service: ServiceId, id: MoveId) -> MoveId 
     id
 }
 
-/// Ends a move that has vanished with its service, or was replaced by the next one. A node that misses this keeps the received files for
+/// Ends a move that was replaced by the next one. A node that misses this keeps the received files for
 /// an hour.
 async fn release(shared: &Shared, state: &VolumeMove) {
     for node in [state.to, state.from] {
@@ -203,27 +200,21 @@ async fn release(shared: &Shared, state: &VolumeMove) {
     }
 }
 
-fn log(service: &Service, state: &VolumeMove, verdict: &Verdict) {
-    let (name, volumes) = (&service.spec.name, state.volumes.join(", "));
+fn log(state: &VolumeMove, verdict: &Verdict) {
+    let volumes = state.volumes.join(", ");
     match verdict {
         Verdict::Wait | Verdict::Confirm => {}
-        Verdict::Enter(step) => tracing::info!(service = name, volumes, step = step.as_str(), "volumes: next step of a move"),
+        Verdict::Enter(step) => tracing::info!(volumes, step = step.as_str(), "volumes: next step of a move"),
         Verdict::Repeat(error) => {
-            tracing::warn!(service = name, volumes, error, "volumes: a step of a move failed; repeating it")
+            tracing::warn!(volumes, error, "volumes: a step of a move failed; repeating it")
         }
-        Verdict::Cancel(reason) => tracing::warn!(service = name, volumes, reason, "volumes: a move is cancelled"),
+        Verdict::Cancel(reason) => tracing::warn!(volumes, reason, "volumes: a move is cancelled"),
     }
 }
 
 /// Sends the orders of the current step. The target must accept files before the source sends them, and have the last pass before
 /// it uses them.
-async fn ask(
-    shared: &Shared,
-    clients: &mut BTreeMap<NodeId, VolumeClient>,
-    service: &Service,
-    state: &VolumeMove,
-    reports: &mut Reports,
-) {
+async fn ask(shared: &Shared, clients: &mut BTreeMap<NodeId, VolumeClient>, state: &VolumeMove, reports: &mut Reports) {
     if let Some(restore) = &state.restore {
         return restore::ask(Orders { shared, clients, id: state.id, volumes: &state.volumes }, state, restore, reports).await;
     }
@@ -232,7 +223,7 @@ async fn ask(
     for is_source in [source_first, !source_first] {
         let (node, action) = match is_source {
             true => (state.from, source_order(&store, state, reports)),
-            false => (state.to, target_order(&store, service, state, reports)),
+            false => (state.to, target_order(&store, state, reports)),
         };
         let report = match action {
             None => None,
@@ -275,10 +266,12 @@ async fn ask(
 
 /// Runs the commands of the services that use the volumes, for example to let a database write its memory to disk. A task that does not
 /// run has nothing to write.
-async fn prepare(shared: &Arc<Shared>, service: &Arc<Service>, state: &VolumeMove) -> Result<(), String> {
+async fn prepare(shared: &Arc<Shared>, state: &VolumeMove) -> Result<(), String> {
     let store = shared.store();
-    let others = tied(&store, state.volumes.iter().cloned()).users.into_iter().filter(|user| user.service.id != service.id);
-    for user in std::iter::once(User { service: Arc::clone(service), slot: state.slot }).chain(others) {
+    let others =
+        tied(&store, state.volumes.iter().cloned()).users.into_iter().filter(|user| Some(user.service.id) != state.service);
+    let own = service(&store, state).map(|service| User { service: Arc::clone(service), slot: state.slot });
+    for user in own.into_iter().chain(others) {
         let Some(command) = user.service.spec.labels.get(VOLUME_BEFORE) else { continue };
         let runs = |task: &&Arc<Task>| task.status.state == TaskState::Running && task.node == Some(state.from);
         let Some(task) = user.tasks(&store).find(runs) else { continue };

@@ -48,7 +48,7 @@ fn listed(store: &Store, task: &Arc<Task>) -> ListedTask {
 fn all(store: &Store) -> SwarmObjects {
     let services = store.services_with_tasks(skep_types::ServiceId(0), usize::MAX);
     SwarmObjects {
-        services: store.visible_services().cloned().collect(),
+        services: store.visible_services().map(|service| store.shown(service)).collect(),
         tasks: services
             .into_iter()
             .flat_map(|id| store.tasks_of_service(id))
@@ -74,6 +74,10 @@ fn note(change: &Change, store: &Store, ids: &mut BTreeSet<ObjectId>) {
         Change::File { old, new, .. } if new.iter().chain(old).any(|file| file.is_managed()) => return,
         Change::Task { old, new, .. } if new.iter().chain(old).any(|task| task.is_container()) => return,
         Change::Service { old, new, .. } if new.iter().chain(old).any(|service| service.is_hidden()) => return,
+        Change::Set { old, new } => {
+            let users = old.iter().chain(new).flat_map(|set| store.users_of_set(set));
+            return ids.extend(users.filter(|(user, _)| !user.is_hidden()).map(|(user, _)| ObjectId::Service(user.id)));
+        }
         Change::Node { id, .. } => ObjectId::Node(*id),
         Change::Task { id, .. } => ObjectId::Task(*id),
         Change::Network { id, .. } => ObjectId::Network(*id),
@@ -98,7 +102,7 @@ fn latest(store: &Store, ids: &BTreeSet<ObjectId>) -> SwarmObjects {
     let mut out = SwarmObjects::default();
     for id in ids {
         let is_there = match id {
-            ObjectId::Service(id) => store.service(*id).map(|service| out.services.push(service.clone())),
+            ObjectId::Service(id) => store.service(*id).map(|service| out.services.push(store.shown(service))),
             ObjectId::Task(id) => store.task(*id).map(|task| out.tasks.push(listed(store, task))),
             ObjectId::Node(id) => store.node(*id).map(|node| out.nodes.push(node.clone())),
             ObjectId::Network(id) => store.network(*id).map(|network| out.networks.push(network.clone())),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
+use skep_plan::sets::migrations::for_previous;
 use skep_plan::volume::{open_choices, open_choices_for_previous};
 use skep_raft::{MemberAddress, OpenError};
 use skep_state::{Dump, Op, Store, Transaction};
@@ -141,7 +142,8 @@ pub fn stored_tables(c: &ManagerConfig) -> Result<Arc<Store>, ManagerError> {
 pub fn dump_for_previous(store: &Store, now: Time) -> Result<Vec<u8>, ManagerError> {
     let fail = |e: &dyn std::fmt::Display| ManagerError::Bootstrap(e.to_string());
     let mut tables = store.clone();
-    tables.apply(store.applied() + 1, &open_choices_for_previous(store, now)).map_err(|e| fail(&e))?;
+    let choices = for_previous(store, open_choices_for_previous(store, now)).map_err(|e| fail(&e))?;
+    tables.apply(store.applied() + 1, &choices).map_err(|e| fail(&e))?;
     tables.dump().to_vec().map_err(|e| fail(&e))
 }
 

@@ -3,6 +3,8 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use skep_plan::protection::has_previous_manager;
+use skep_plan::sets::migrations::for_previous;
 use skep_raft::{MAX_PROPOSAL_BYTES, ProposeError, Raft};
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::clock::Clock;
@@ -154,7 +156,13 @@ impl Shared {
     /// Writes a transaction, and waits until it is committed and applied on this manager.
     pub(crate) async fn write(&self, mut t: Transaction) -> Result<(), WriteError> {
         t.client = client::name();
-        let bytes = self.store().encode(&t).map_err(|e| WriteError::Encode(e.to_string()))?;
+        let bytes = {
+            let store = self.store();
+            if t.writes_sets() && has_previous_manager(&store) {
+                t = for_previous(&store, t)?;
+            }
+            store.encode(&t).map_err(|e| WriteError::Encode(e.to_string()))?
+        };
         if bytes.len() > MAX_PROPOSAL_BYTES {
             return Err(WriteError::TooLarge { bytes: bytes.len() });
         }

@@ -1,4 +1,4 @@
-//! Follows the standbys of all services: sends orders to their nodes, and stores each step. `skep_plan::standby` decides. A new leader
+//! Follows the standbys of all sets: sends orders to their nodes, and stores each step. `skep_plan::sets` decides. A new leader
 //! continues from the tables, because nodes can get each order several times.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,12 +7,14 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use skep_plan::standby::{StandbyReports, add_ends, advance, is_calm, orders, unanswered};
-use skep_state::{NodeTag, Store, Transaction};
+use skep_plan::sets;
+use skep_plan::standby::{StandbyReports, add_ends, is_calm, orders, unanswered};
+use skep_state::{NodeTag, Op, Store};
 use skep_types::moving::{VolumeAction, VolumeOrder};
-use skep_types::object::{NodeState, Service};
+use skep_types::object::NodeState;
 use skep_types::standby::{CopyAge, Standby, StandbyOrders, StandbyReport, StandbyStep};
 use skep_types::sync::lock;
+use skep_types::volume_set::VolumeSet;
 use skep_types::{MoveId, NodeId};
 use tokio::time::Instant;
 
@@ -127,10 +129,10 @@ fn next_time(shared: &Shared) -> Instant {
     let is_urgent = |standby: &Standby| {
         matches!(standby.step, StandbyStep::TakingOver | StandbyStep::Installing) && now.since(standby.since) < TAKEOVER
     };
-    if store.with_standbys().flat_map(|service| &service.standbys).any(is_urgent) {
+    if store.standbys().any(|(_, standby)| is_urgent(standby)) {
         return Instant::now() + URGENT;
     }
-    shared.next_turn(if store.with_standbys().next().is_some() { INTERVAL } else { IDLE })
+    shared.next_turn(if store.with_standbys().next().is_some() || store.standbys().next().is_some() { INTERVAL } else { IDLE })
 }
 
 /// Returns the orders for all nodes that are not down and have a part in a standby, or had one.
@@ -171,43 +173,38 @@ async fn ask(shared: &Shared, node: NodeId, known: Option<VolumeClient>, orders:
     (node, answer.await.inspect_err(|error| tracing::debug!(%node, %error, "standbys: no answer to an order")).ok())
 }
 
-/// Stores the next steps of all standbys. Returns true if one has changed.
+/// Stores the next steps of all sets. Returns true if one has changed.
 async fn decide(shared: &Shared) -> bool {
-    let mut has_changed = false;
-    let services: Vec<Arc<Service>> = shared.store().with_standbys().cloned().collect();
-    for old in services {
+    let (mut has_changed, all) = (false, sets::all(&shared.store()));
+    for old in all {
         let next = |store: &Store| -> Result<_, WriteError> {
             let (now, reports) = (shared.clock.now(), shared.standbys.lock());
-            let next =
-                store.service(old.id).and_then(|service| advance(store, service, &reports, now, &mut || shared.clock.new_id()));
-            let is_change = next.is_some();
-            Ok((next.unwrap_or_else(|| Transaction::new(now, vec![], vec![])), is_change))
+            let next = sets::reconcile(store, &old, &reports, now, &mut || shared.clock.new_id());
+            let ops = next.as_ref().map(|next| next.ops.clone());
+            Ok((next.unwrap_or_default(), ops))
         };
         match shared.decide(next).await {
-            Ok(false) => {}
-            Ok(true) => {
+            Ok(None) => {}
+            Ok(Some(ops)) => {
                 has_changed = true;
-                shared.store().service(old.id).into_iter().for_each(|new| log(&old, new));
+                ops.iter().for_each(|op| log(&old, op));
             }
-            Err(error) => tracing::warn!(%error, service = old.spec.name, "standbys: cannot store the next step; trying again"),
+            Err(error) => tracing::warn!(%error, volumes = ?old.volumes, "standbys: cannot store the next step; trying again"),
         }
     }
     has_changed
 }
 
-fn log(old: &Service, new: &Service) {
-    let service = &new.spec.name;
-    for standby in new.standbys.iter().filter(|standby| !old.standbys.contains(standby)) {
-        let slot = standby.slot;
-        let node = standby.node;
-        let step = standby.step.as_str();
-        let error = &standby.error;
-        tracing::info!(service, slot, %node, step, error, "standbys: new state");
+fn log(old: &VolumeSet, op: &Op) {
+    let Op::PutSet(new) = op else { return };
+    let volumes = &new.volumes;
+    if let Some(Standby { node, step, error, .. }) = new.standby.as_ref().filter(|_standby| old.standby != new.standby) {
+        tracing::info!(?volumes, %node, step = step.as_str(), error, "standbys: new state");
     }
-    for failover in new.failovers.iter().filter(|failover| !old.failovers.contains(failover)) {
-        let slot = failover.slot;
-        let node = failover.to;
-        let missing = failover.copy.missing.as_secs();
-        tracing::warn!(service, slot, %node, missing_seconds = missing, "standbys: a standby has taken over");
+    if let Some(failover) =
+        new.failovers.last().filter(|last| old.standby.as_ref().is_some_and(|standby| standby.id == last.id))
+    {
+        let (node, missing_seconds) = (failover.to, failover.copy.missing.as_secs());
+        tracing::warn!(?volumes, %node, missing_seconds, "standbys: a standby has taken over");
     }
 }

@@ -341,8 +341,8 @@ fn begin(
 /// True while a restore, or the end of a move, can replace the files of a volume.
 #[must_use]
 pub fn is_being_replaced(store: &Store, volume: &str) -> bool {
-    let mut states = store.moving().filter_map(|service| service.volume_move.as_deref());
-    moving::in_progress(store, volume).is_some_and(|(_, state)| state.restore.is_some() || state.step.holds_task())
+    let mut states = store.moves().map(|(_, state)| state);
+    moving::in_progress(store, volume).is_some_and(|state| state.restore.is_some() || state.step.holds_task())
         || states.any(|state| moving::restore::is_rolling_back(store, state) && state.volumes.iter().any(|name| name == volume))
 }
 

@@ -12,7 +12,7 @@ use skep_types::swarm_host::NODE_GRACE;
 
 use crate::create::{TaskSlot, create};
 use crate::draft::Draft;
-use crate::moving::carrier;
+use crate::sets::migrations::is_carrier;
 use crate::{Due, is_node_lost, remove_service};
 
 /// Time after which a job without a container is deleted, because the manager that wanted to create it has probably failed. It allows for the
@@ -21,13 +21,13 @@ const CREATION: Duration = Duration::from_secs(30 * 60);
 
 /// Creates the task of a new job, or deletes a job whose task is over.
 pub(crate) fn run(draft: &mut Draft<'_>, job: &Service) {
-    if !job.is_carrier() && draft.tables.tasks_of_service(job.id).next().is_none() {
+    if !is_carrier(job) && draft.tables.tasks_of_service(job.id).next().is_none() {
         create(draft, job, TaskSlot::Number(0), job.desired_state(), None);
     }
     let task = draft.tables.tasks_of_service(job.id).next().cloned();
     let has_ended = match task {
         Some(task) => is_over(draft, &task),
-        None => job.is_carrier() && carrier::is_over(job, draft.now),
+        None => is_carrier(job) && job.volume_move.as_ref().is_none_or(|state| state.is_confirmed),
     };
     if has_ended {
         draft.put(ObjectKey::Service(job.id), &Op::DeleteService(job.id));

@@ -1,11 +1,11 @@
 //! Tracks which objects need planning. Events only mark objects; the planner reads their state from the tables.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use skep_state::{Change, Store};
 use skep_types::object::{Node, NodeState, Service, SlotKey, Task, TaskState};
 use skep_types::spec::ServiceMode;
+use skep_types::volume_set::VolumeSet;
 use skep_types::{NodeId, ServiceId, Time};
 
 use crate::{Due, group, volume};
@@ -138,12 +138,17 @@ impl Dirty {
                         .chain(new)
                         .any(|service| volume::has_volumes(service) || skep_options::main_service(&service.spec).is_some());
                 }
-                // The other users of the volumes stop and start with each step of a move.
-                let step = |service: &Option<Arc<Service>>| {
-                    service.as_ref()?.volume_move.as_ref().map(|state| ((state.step, state.is_confirmed), state.from, state.to))
-                };
-                if step(old) != step(new) {
-                    self.nodes.extend([step(old), step(new)].into_iter().flatten().flat_map(|(_, from, to)| [from, to]));
+            }
+            Change::Set { old, new } => {
+                if old.as_deref().map(set_inputs).unwrap_or_default() == new.as_deref().map(set_inputs).unwrap_or_default() {
+                    return;
+                }
+                // The remedies of waiting tasks depend on the standby.
+                self.capacity_freed = true;
+                // The users of the volumes stop and start with each step of a move.
+                for state in old.iter().chain(new).filter_map(|set| set.open_move()) {
+                    self.services.extend(state.service);
+                    self.nodes.extend([state.from, state.to]);
                 }
             }
             Change::Task { old, new, .. } => {
@@ -231,6 +236,14 @@ fn node_inputs(node: &Node) -> impl PartialEq {
     (state, node.spec.availability, node.role_name(), node.addr, node.ingress_addr.is_some(), host, labels)
 }
 
+/// The fields of a set that affect planning.
+fn set_inputs(set: &VolumeSet) -> impl PartialEq + Default + use<> {
+    (
+        set.volume_move.as_ref().map(|state| (state.id, state.step, state.is_confirmed)),
+        set.standby.as_ref().map(|standby| (standby.id, standby.step, standby.is_manual, standby.error.is_some())),
+    )
+}
+
 /// The fields of a service that affect planning, without those that the planner writes itself.
 fn service_inputs(service: &Service) -> impl PartialEq {
     (
@@ -238,8 +251,6 @@ fn service_inputs(service: &Service) -> impl PartialEq {
         service.revision,
         service.iteration(),
         service.rebalance,
-        service.volume_move.as_ref().map(|volumes| (volumes.id, volumes.step, volumes.is_confirmed)),
-        service.standbys.iter().map(|standby| (standby.id, standby.step, standby.error.is_some())).collect::<Vec<_>>(),
         service.update_status.as_ref().map(|u| (u.state, u.started_at)),
     )
 }

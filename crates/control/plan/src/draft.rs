@@ -217,8 +217,12 @@ impl<'a> Draft<'a> {
                         None => Op::DeleteService(*id),
                     }),
                     ObjectKey::Cluster => rest.extend(self.tables.cluster().map(|c| Op::PutCluster(Box::new((**c).clone())))),
-                    // Planning never writes networks, secrets or configs. Revisions are collected separately.
-                    ObjectKey::Network(_) | ObjectKey::Revision(..) | ObjectKey::Task(_) | ObjectKey::File(_) => {}
+                    // Planning never writes networks, secrets, configs or sets. Revisions are collected separately.
+                    ObjectKey::Set(_)
+                    | ObjectKey::Network(_)
+                    | ObjectKey::Revision(..)
+                    | ObjectKey::Task(_)
+                    | ObjectKey::File(_) => {}
                 }
                 continue;
             };
@@ -248,6 +252,16 @@ impl<'a> Draft<'a> {
         let mut plan = Plan { transaction: None, wake_at, due: self.due, rest: self.rest };
         if !ops.is_empty() {
             reads.extend(self.depends_on.difference(&self.written).map(|k| (*k, self.before.version(*k))));
+            // A step of a move or a failover changes what the tasks of its volumes may do. Derived sets have the versions of services.
+            let sets = |(key, _): &(ObjectKey, _)| match key {
+                ObjectKey::Service(id) if self.before.has_stored_sets() => {
+                    Some(self.before.sets_of_service(self.before.service(*id)?))
+                }
+                _ => None,
+            };
+            let sets: Vec<_> =
+                reads.iter().filter_map(sets).flatten().map(|(_, set)| (ObjectKey::Set(set.id), set.meta.version)).collect();
+            reads.extend(sets);
             plan.transaction = Some(Transaction::new(self.now, reads, ops));
         }
         plan

@@ -1,5 +1,5 @@
 //! Moves the volumes of a task to another node, together with the task and all others that are tied to it. The state of a move is stored
-//! with one of these services.
+//! with the set of its volumes.
 //!
 //! ```text
 //! Copying ─► Preparing ─► Stopping ─► LastPass ─► Switched ─► Done
@@ -10,7 +10,6 @@
 //! turns the result into a transaction. Everything that a new leader needs is in the tables, and nodes can get each order several
 //! times.
 
-pub mod carrier;
 pub mod restore;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,13 +21,15 @@ use skep_types::moving::{ImageOrder, MoveStep, OrderState, PassGoal, VolumeActio
 use skep_types::object::{Node, NodeState, Service, SlotKey, Task, TaskState, VolumeHome};
 use skep_types::spec::ServiceSpec;
 use skep_types::stamp::{ClaimedFiles, VolumeClaim};
-use skep_types::volume::on_node;
-use skep_types::volume_record::{Remedy, VolumeRecord, slot_name};
-use skep_types::{MoveId, NodeId, ServiceId, Time};
+use skep_types::volume_record::{Remedy, VolumeRecord};
+use skep_types::volume_set::VolumeSet;
+use skep_types::{MoveId, NodeId, ServiceId, SetId, Time};
 
 use crate::constraint::{fits_all, repinned};
+use crate::protection::has_previous_manager;
 use crate::volume::{self, Location, Ties, User, is_held};
 use crate::{group, lack_of_room, standby};
+pub use skep_options::volume::slot_volumes;
 
 /// Max duration of the last pass. Meanwhile, the service does not run.
 pub const MAX_LAST_PASS: Duration = Duration::from_secs(30);
@@ -81,9 +82,10 @@ pub fn source_order(store: &Store, state: &VolumeMove, reports: &Reports) -> Opt
 
 /// Returns the order for the target.
 #[must_use]
-pub fn target_order(store: &Store, service: &Service, state: &VolumeMove, reports: &Reports) -> Option<VolumeAction> {
+pub fn target_order(store: &Store, state: &VolumeMove, reports: &Reports) -> Option<VolumeAction> {
     let receive = || {
-        let image = Box::new(image_order(store, service, state.to)?);
+        let image =
+            Box::new(service(store, state).map_or(Some(ImageOrder::default()), |own| image_order(store, own, state.to))?);
         Some(VolumeAction::Receive { from: state.from, max_bytes: state.free, image })
     };
     match state.step {
@@ -110,27 +112,65 @@ pub(crate) fn name(store: &Store, node: NodeId) -> String {
     store.node(node).map_or_else(|| node.to_string(), |node| node.description.hostname.clone())
 }
 
+/// Returns the service whose task a move awaits, unless it was removed.
+#[must_use]
+pub fn service<'a>(store: &'a Store, state: &VolumeMove) -> Option<&'a Arc<Service>> {
+    store.service(state.service?)
+}
+
+/// Returns the set that stores a move of some volumes. `user` is the slot whose task it awaits.
+fn set_for(store: &Store, id: MoveId, user: Option<(ServiceId, u64)>, volumes: &[String]) -> VolumeSet {
+    let slot = user.and_then(|(id, slot)| store.own_files(store.service(id)?, slot));
+    let stored = volumes.iter().flat_map(|name| store.sets_with(name)).find(|set| set.slot == slot);
+    let new = || VolumeSet { id: SetId(id.0), volumes: volumes.iter().cloned().collect(), slot, ..VolumeSet::default() };
+    stored.map_or_else(new, |set| VolumeSet::clone(set))
+}
+
+/// Returns the move that must switch before another one of these volumes can begin.
+#[must_use]
+pub fn blocking<'a>(store: &'a Store, user: Option<(ServiceId, u64)>, volumes: &[String]) -> Option<&'a VolumeMove> {
+    let home = set_for(store, MoveId(0), user, volumes).id;
+    // The previous release stores one move for each service.
+    let has_user = |state: &VolumeMove| {
+        user.is_some_and(|(id, slot)| state.service == Some(id) && (state.slot == slot || has_previous_manager(store)))
+    };
+    let own = store.moves().find(|(set, state)| state.step < MoveStep::Switched && (set.id == home || has_user(state)));
+    own.map(|(_, state)| state).or_else(|| volumes.iter().find_map(|name| in_progress(store, name)))
+}
+
+/// Returns the transaction that stores a new move or restore.
+#[must_use]
+pub fn begin(store: &Store, state: VolumeMove, now: Time) -> Transaction {
+    let set = set_for(store, state.id, state.service.map(|id| (id, state.slot)), &state.volumes);
+    let keys = state.service.map(ObjectKey::Service).into_iter().chain([ObjectKey::Node(state.from)]);
+    let mut transaction = Transaction::new(now, keys.map(|key| (key, store.version(key))).collect(), Vec::new());
+    transaction.put_set(VolumeSet { volume_move: Some(state), ..set });
+    transaction
+}
+
 /// Returns the volumes of a move that have records. Tasks with their own files under a shared name move without them.
-fn recorded(store: &Store, service: &Service, state: &VolumeMove) -> Ties {
-    let own = volume::names(store, service, state.slot);
-    volume::tied(store, state.volumes.iter().filter(|name| own.contains(*name) && store.volume(name).is_some()).cloned())
+fn recorded(store: &Store, state: &VolumeMove) -> Ties {
+    let own = service(store, state).map(|service| volume::names(store, service, state.slot));
+    let applies = |name: &&String| own.as_ref().is_none_or(|own| own.contains(*name)) && store.volume(name).is_some();
+    volume::tied(store, state.volumes.iter().filter(applies).cloned())
 }
 
 /// Returns the records that a move writes when it switches.
-fn switched(store: &Store, service: &Service, state: &VolumeMove, now: Time) -> Vec<VolumeRecord> {
-    let ties = recorded(store, service, state);
+fn switched(store: &Store, state: &VolumeMove, now: Time) -> Vec<VolumeRecord> {
+    let ties = recorded(store, state);
     let records = state.volumes.iter().filter(|name| ties.volumes.contains(*name)).filter_map(|name| store.volume(name));
     let moved = records
         .filter(|record| record.holder == state.from)
         .map(|record| restore::record(state, record, now).unwrap_or_else(|| installed(store, record, state.id, state.to, now)));
-    moved.chain(state.volumes.iter().filter_map(|name| replaced(store, service, state, store.volume(name)?, now))).collect()
+    moved.chain(state.volumes.iter().filter_map(|name| replaced(store, state, store.volume(name)?, now))).collect()
 }
 
 /// Returns the next record of a volume whose recorded files a move replaces, because the service had its own under this name.
-fn replaced(store: &Store, service: &Service, state: &VolumeMove, record: &VolumeRecord, now: Time) -> Option<VolumeRecord> {
+fn replaced(store: &Store, state: &VolumeMove, record: &VolumeRecord, now: Time) -> Option<VolumeRecord> {
     if state.restore.is_some() || record.holder != state.to {
         return None;
     }
+    let service = service(store, state)?;
     let apart = record.apart.iter().copied().filter(|id| *id != service.id).collect();
     // The origin is that of the files on the source.
     let claim = VolumeClaim { files: ClaimedFiles::Any, ..record.claim.clone() };
@@ -144,49 +184,49 @@ pub(crate) fn installed(store: &Store, record: &VolumeRecord, id: MoveId, node: 
     record.next(node, ClaimedFiles::Installed { id, origin }, now)
 }
 
-/// Returns the moves whose step fits, with their services.
-fn moves(store: &Store, fits: fn(MoveStep) -> bool) -> impl Iterator<Item = (&Service, &VolumeMove)> {
-    store
-        .moving()
-        .filter_map(move |service| Some((&**service, service.volume_move.as_deref().filter(|state| fits(state.step))?)))
+/// Returns the open moves whose step fits.
+fn moves(store: &Store, fits: fn(MoveStep) -> bool) -> impl Iterator<Item = &VolumeMove> {
+    store.moves().map(|(_, state)| state).filter(move |state| fits(state.step))
 }
 
 /// Returns the record that a volume gets if its users are held for a move.
 pub(crate) fn arriving(store: &Store, record: &VolumeRecord) -> Option<VolumeRecord> {
     let name = &record.claim.name;
     let concerns = |state: &VolumeMove| [state.from, state.to].contains(&record.holder) && state.volumes.contains(name);
-    let moves = moves(store, MoveStep::holds_task).filter(|(_, state)| concerns(state));
-    moves.flat_map(|(service, state)| switched(store, service, state, state.since)).find(|next| next.claim.name == *name)
+    let moves = moves(store, MoveStep::holds_task).filter(|state| concerns(state));
+    moves.flat_map(|state| switched(store, state, state.since)).find(|next| next.claim.name == *name)
 }
 
 /// True if a node gives up its files of a volume, because they move or have just moved.
 pub(crate) fn retires(store: &Store, volume: &str, node: NodeId) -> bool {
     let mut all = moves(store, |step| step != MoveStep::Cancelled);
-    all.any(|(_, state)| state.restore.is_none() && state.from == node && state.volumes.iter().any(|name| name == volume))
+    all.any(|state| state.restore.is_none() && state.from == node && state.volumes.iter().any(|name| name == volume))
 }
 
-/// Returns the move of a volume from or to its holder that has not switched yet, with the service that stores it.
+/// Returns the move of a volume from or to its holder that has not switched yet.
 #[must_use]
-pub fn in_progress<'a>(store: &'a Store, volume: &str) -> Option<(&'a Service, &'a VolumeMove)> {
+pub fn in_progress<'a>(store: &'a Store, volume: &str) -> Option<&'a VolumeMove> {
     let is_it = |state: &VolumeMove| state.volumes.iter().any(|name| name == volume);
     let is_from_holder = |state: &VolumeMove| store.volume(volume).is_none_or(|record| record.holder == state.from);
-    moves(store, |step| step < MoveStep::Switched).find(|(_, state)| is_it(state) && is_from_holder(state))
+    moves(store, |step| step < MoveStep::Switched).find(|state| is_it(state) && is_from_holder(state))
 }
 
 /// Returns the source of a move that has brought a volume to this node, where no task has been seen running yet.
 pub(crate) fn just_left(store: &Store, volume: &str, holder: NodeId) -> Option<NodeId> {
     let is_it =
         |state: &VolumeMove| state.restore.is_none() && state.to == holder && state.volumes.iter().any(|name| name == volume);
-    moves(store, |step| step == MoveStep::Switched).find(|(_, state)| is_it(state)).map(|(_, state)| state.from)
+    moves(store, |step| step == MoveStep::Switched).find(|state| is_it(state)).map(|state| state.from)
 }
 
 /// True if the managers have tried to move these volumes from their holder, and a user has not changed their service since. They try
 /// only once, because each attempt copies all files.
 pub(crate) fn has_failed(store: &Store, volumes: &BTreeSet<String>) -> bool {
-    volumes.iter().flat_map(|name| volume::users(store, name)).any(|user| {
-        let state = user.service.volume_move.as_deref().filter(|state| state.is_automatic && state.step == MoveStep::Cancelled);
-        let is_from_holder = |state: &&VolumeMove| state.volumes.iter().any(|name| is_held(store, name, state.from));
-        state.filter(is_from_holder).is_some_and(|state| user.tasks(store).any(|task| task.meta.created_at <= state.since))
+    let latest = volumes.iter().flat_map(|name| store.sets_with(name)).filter_map(|set| set.volume_move.as_ref());
+    latest.filter(|state| state.is_automatic && state.step == MoveStep::Cancelled).any(|state| {
+        let mut tasks =
+            service(store, state).into_iter().flat_map(|own| User { service: Arc::clone(own), slot: state.slot }.tasks(store));
+        state.volumes.iter().any(|name| is_held(store, name, state.from))
+            && tasks.any(|task| task.meta.created_at <= state.since)
     })
 }
 
@@ -219,23 +259,27 @@ pub fn moved_users(store: &Store, service: &Arc<Service>, slot: u64) -> Vec<User
 }
 
 /// Stops the tasks, unless other ones have taken their room on the target during the copy.
-fn stop_or_cancel(store: &Store, service: &Service, state: &VolumeMove) -> Verdict {
-    let lack = store
-        .service(service.id)
+fn stop_or_cancel(store: &Store, state: &VolumeMove) -> Verdict {
+    let lack = service(store, state)
         .zip(store.node(state.to))
         .and_then(|(service, target)| lack_of_room(store, &moved_users(store, service, state.slot), target));
     lack.map_or(Verdict::Enter(MoveStep::Stopping), Verdict::Cancel)
 }
 
 /// Returns the reason why a move cannot continue.
-fn obstacle(store: &Store, service: &Service, state: &VolumeMove) -> Option<String> {
+fn obstacle(store: &Store, state: &VolumeMove) -> Option<String> {
     let (from, to) = (name(store, state.from), name(store, state.to));
-    let ties = recorded(store, service, state);
-    let own = slot_volumes(service, state.slot);
-    if let Some(volume) = state.volumes.iter().find(|volume| !own.contains(*volume) && !ties.volumes.contains(*volume)) {
-        return Some(format!("{} no longer uses the volume {volume}", service.spec.name));
+    let ties = recorded(store, state);
+    let service = service(store, state);
+    if let Some(service) = service {
+        let own = slot_volumes(service, state.slot);
+        if let Some(volume) = state.volumes.iter().find(|volume| !own.contains(*volume) && !ties.volumes.contains(*volume)) {
+            return Some(format!("{} no longer uses the volume {volume}", service.spec.name));
+        }
     }
-    if !ties.volumes.is_empty() && ties.held_by(store, state.from).is_empty() {
+    // Without its service, only the records show which files count.
+    let is_orphan = service.is_none() && !state.volumes.iter().all(|name| is_held(store, name, state.from));
+    if is_orphan || (!ties.volumes.is_empty() && ties.held_by(store, state.from).is_empty()) {
         return Some(format!("the swarm no longer uses the files on {from}"));
     }
     if let Some(volume) = ties.held_by(store, state.from).into_iter().find(|volume| !state.volumes.contains(volume)) {
@@ -248,7 +292,7 @@ fn obstacle(store: &Store, service: &Service, state: &VolumeMove) -> Option<Stri
     let Some(target) = store.node(state.to).filter(|node| node.accepts_tasks()) else {
         return Some(format!("{to} no longer accepts tasks"));
     };
-    for user in std::iter::once(service).chain(ties.users.iter().map(|user| &*user.service)) {
+    for user in service.into_iter().chain(ties.users.iter().map(|user| &user.service)) {
         let constraints = &user.spec.task.placement.constraints;
         let moved = store.node(state.from).filter(|_| state.repin).map(|source| repinned(constraints, source, target));
         if !fits_all(moved.as_ref().unwrap_or(constraints), target) {
@@ -258,10 +302,8 @@ fn obstacle(store: &Store, service: &Service, state: &VolumeMove) -> Option<Stri
     if store.node(state.from).is_none_or(|node: &Arc<Node>| node.state == NodeState::Down) {
         return Some(format!("{from} is down"));
     }
-    if !ties.volumes.is_empty() {
-        // The record keeps the files in place, with or without a task.
-        return None;
-    }
+    // A record keeps the files in place, with or without a task.
+    let service = service.filter(|_service| ties.volumes.is_empty())?;
     let Some(task) = desired_task(store, service, state.slot) else {
         return Some(format!("{}.{} was removed", service.spec.name, state.slot));
     };
@@ -269,35 +311,30 @@ fn obstacle(store: &Store, service: &Service, state: &VolumeMove) -> Option<Stri
     (!state.step.holds_task() && place != Some(state.from)).then(|| format!("{} no longer runs on {from}", task.name()))
 }
 
-/// Returns the names of all volumes that a slot has on its node, with or without a record.
-#[must_use]
-pub fn slot_volumes(service: &Service, slot: u64) -> BTreeSet<String> {
-    let (spec, id) = (&service.spec, service.id.to_string());
-    on_node(&spec.task.container).filter_map(|name| slot_name(spec, &id, name, slot, "")).collect()
-}
-
 /// True if a task is in the slot of a move, or claims one of its volumes.
-fn uses(task: &Task, service: &Service, state: &VolumeMove) -> bool {
-    (task.service, task.slot) == (service.id, state.slot) || task.claims().iter().any(|c| state.volumes.contains(&c.name))
+fn uses(task: &Task, state: &VolumeMove) -> bool {
+    (Some(task.service), task.slot) == (state.service, state.slot)
+        || task.claims().iter().any(|c| state.volumes.contains(&c.name))
 }
 
 /// True if no task uses the files of the source any more.
-fn has_stopped(store: &Store, service: &Service, state: &VolumeMove) -> bool {
-    !store.tasks_of_node(state.from).any(|task| uses(task, service, state) && !task.status.state.is_terminal())
+fn has_stopped(store: &Store, state: &VolumeMove) -> bool {
+    !store.tasks_of_node(state.from).any(|task| uses(task, state) && !task.status.state.is_terminal())
 }
 
 /// Returns the task of a move's slot that is prepared on the target during the last pass. A task that waited before the move is only
 /// assigned after it, and a service that is stopped has none.
-fn next_task<'a>(store: &'a Store, service: &Service, state: &VolumeMove) -> Option<&'a Arc<Task>> {
+fn next_task<'a>(store: &'a Store, state: &VolumeMove) -> Option<&'a Arc<Task>> {
     let is_prepared = |task: &&Arc<Task>| task.desired == TaskState::Ready || task.node.is_some();
-    desired_task(store, service, state.slot).filter(|task| is_prepared(task) && task.status.state != TaskState::Complete)
+    desired_task(store, service(store, state)?, state.slot)
+        .filter(|task| is_prepared(task) && task.status.state != TaskState::Complete)
 }
 
 /// Decides how a move continues.
 #[must_use]
-pub fn judge(store: &Store, service: &Service, state: &VolumeMove, reports: &Reports, now: Time) -> Verdict {
+pub fn judge(store: &Store, state: &VolumeMove, reports: &Reports, now: Time) -> Verdict {
     if state.restore.is_some() {
-        return restore::judge(store, service, state, reports, now);
+        return restore::judge(store, state, reports, now);
     }
     let both = is_complete(reports.source.as_ref()) && is_complete(reports.target.as_ref());
     let age = now.since(state.since);
@@ -307,6 +344,7 @@ pub fn judge(store: &Store, service: &Service, state: &VolumeMove, reports: &Rep
             return if is_over { Verdict::Confirm } else { Verdict::Wait };
         }
         MoveStep::Switched => {
+            let Some(service) = service(store, state) else { return Verdict::Enter(MoveStep::Done) };
             // Until then, an operator can return to the files of the source.
             let runs = |task: &Arc<Task>| task.node == Some(state.to) && task.running_since.is_some();
             let next = desired_task(store, service, state.slot).filter(|_| !service.spec.mode.is_job());
@@ -323,7 +361,7 @@ pub fn judge(store: &Store, service: &Service, state: &VolumeMove, reports: &Rep
         }
         _ => {}
     }
-    if let Some(reason) = obstacle(store, service, state) {
+    if let Some(reason) = obstacle(store, state) {
         return Verdict::Cancel(reason);
     }
     for (report, node) in [(&reports.source, state.from), (&reports.target, state.to)] {
@@ -337,12 +375,12 @@ pub fn judge(store: &Store, service: &Service, state: &VolumeMove, reports: &Rep
         MoveStep::Copying if both => Verdict::Enter(MoveStep::Preparing),
         MoveStep::Preparing => match &reports.command {
             Some(Err(text)) => Verdict::Cancel(format!("the command of skep.volume.before failed: {text}")),
-            Some(Ok(())) if both => stop_or_cancel(store, service, state),
+            Some(Ok(())) if both => stop_or_cancel(store, state),
             _ => Verdict::Wait,
         },
-        MoveStep::Stopping if has_stopped(store, service, state) => Verdict::Enter(MoveStep::LastPass),
+        MoveStep::Stopping if has_stopped(store, state) => Verdict::Enter(MoveStep::LastPass),
         MoveStep::LastPass => {
-            let next = next_task(store, service, state);
+            let next = next_task(store, state);
             let is_there = next.is_none_or(|task| task.node == Some(state.to) && !task.status.state.is_terminal());
             match (both, is_there) {
                 (true, true) => Verdict::Enter(MoveStep::Switched),
@@ -372,6 +410,12 @@ fn repin(store: &Store, service: &mut Service, from: NodeId, to: NodeId) -> Opti
     Some(revise(service, edit))
 }
 
+/// Adds the next state of a service to a transaction, which then fails if the service changes before it.
+pub(crate) fn add_change(transaction: &mut Transaction, service: Service) {
+    transaction.reads.push((ObjectKey::Service(service.id), service.meta.version));
+    transaction.ops.push(Op::PutService(Box::new(service)));
+}
+
 /// Changes the spec of a service, also for a rollback. Its revision stays the same, so the planner replaces no other task.
 pub(crate) fn revise(service: &mut Service, edit: impl Fn(&mut ServiceSpec)) -> Op {
     edit(&mut service.spec);
@@ -384,7 +428,8 @@ pub(crate) fn revise(service: &mut Service, edit: impl Fn(&mut ServiceSpec)) -> 
 ///
 /// When the task stops, and when a move is cancelled after that, the task gets another home. The planner then replaces it there.
 #[must_use]
-pub fn change(store: &Store, service: &Service, state: &VolumeMove, verdict: Verdict, now: Time) -> Option<Transaction> {
+pub fn change(store: &Store, set: &VolumeSet, verdict: Verdict, now: Time) -> Option<Transaction> {
+    let state = set.volume_move.as_ref()?;
     let mut next = state.clone();
     let step = match verdict {
         Verdict::Wait => return None,
@@ -424,9 +469,9 @@ pub fn change(store: &Store, service: &Service, state: &VolumeMove, verdict: Ver
             _ => None,
         }
     };
-    let mut reads = vec![(ObjectKey::Service(service.id), service.meta.version)];
-    let mut service = Service { volume_move: Some(Box::new(next)), ..service.clone() };
-    let mut ops = Vec::new();
+    let read = state.service.map(ObjectKey::Service).map(|key| (key, store.version(key)));
+    let mut transaction = Transaction::new(now, Vec::from_iter(read), Vec::new());
+    transaction.put_set(VolumeSet { volume_move: Some(next), ..set.clone() });
     let pins = match step {
         _ if !state.repin || step == state.step => None,
         MoveStep::Stopping => Some((state.from, state.to)),
@@ -434,53 +479,40 @@ pub fn change(store: &Store, service: &Service, state: &VolumeMove, verdict: Ver
         _ => None,
     };
     if let Some((from, to)) = pins {
-        for user in recorded(store, &service, state).users.iter().filter(|user| user.service.id != service.id) {
-            let mut other = Service::clone(&user.service);
-            ops.extend(repin(store, &mut other, from, to));
-            reads.push((ObjectKey::Service(other.id), other.meta.version));
-            ops.push(Op::PutService(Box::new(other)));
+        let users = recorded(store, state).users;
+        let all = users.iter().map(|user| &user.service).chain(service(store, state));
+        for old in all.map(|service| (service.id, service)).collect::<BTreeMap<_, _>>().into_values() {
+            let mut service = Service::clone(old);
+            transaction.ops.extend(repin(store, &mut service, from, to));
+            add_change(&mut transaction, service);
         }
-        ops.extend(repin(store, &mut service, from, to));
     }
-    let mut records = VolumeChanges::new(store);
-    let switches = step == MoveStep::Switched && step != state.step;
-    if switches {
-        for record in switched(store, &service, state, now) {
+    if step == MoveStep::Switched && step != state.step {
+        let mut records = VolumeChanges::new(store);
+        for record in switched(store, state, now) {
             records.put(record);
         }
-    }
-    if switches && state.from == state.to {
-        // A restore on the holder keeps the primary, but the copy of its standby has the replaced files.
-        for owner in store.with_standbys().filter(|owner| owner.id != service.id) {
-            let mut other = Service::clone(owner);
-            if standby::end(&mut other, &state.volumes) {
-                reads.push((ObjectKey::Service(other.id), other.meta.version));
-                ops.push(Op::PutService(Box::new(other)));
-            }
+        records.add_to(&mut transaction);
+        if state.from == state.to {
+            // A restore on the holder keeps the primary, but the copy of its standby has the replaced files.
+            standby::end(store, &state.volumes, &mut transaction);
         }
-        standby::end(&mut service, &state.volumes);
     }
-    if let Some((task, home)) = next_task(store, &service, state).and_then(|task| Some((task, edit(task)?))) {
-        reads.push((ObjectKey::Task(task.id), task.meta.version));
-        ops.push(Op::PutTask(Box::new(Task { home: Some(Box::new(home)), ..(**task).clone() })));
+    if let Some((task, home)) = next_task(store, state).and_then(|task| Some((task, edit(task)?))) {
+        transaction.reads.push((ObjectKey::Task(task.id), task.meta.version));
+        transaction.ops.push(Op::PutTask(Box::new(Task { home: Some(Box::new(home)), ..(**task).clone() })));
     }
-    if service.is_carrier() && step.is_final() {
-        ops.push(carrier::release(&mut service));
-    }
-    ops.push(Op::PutService(Box::new(service)));
-    let mut transaction = Transaction::new(now, reads, ops);
-    records.add_to(&mut transaction);
     Some(transaction)
 }
 
 /// True if a task is part of a move whose step fits, or of a restore that is being rolled back.
 fn concerns(store: &Store, task: &Task, fits: fn(MoveStep) -> bool) -> bool {
-    let rolling_back = moves(store, MoveStep::is_final).filter(|(_, state)| restore::is_rolling_back(store, state));
-    moves(store, fits).chain(rolling_back).any(|(service, state)| {
+    let rolling_back = moves(store, MoveStep::is_final).filter(|state| restore::is_rolling_back(store, state));
+    moves(store, fits).chain(rolling_back).any(|state| {
         let holder = if state.step == MoveStep::Switched { state.to } else { state.from };
         let is_moved = |name: &String| state.volumes.contains(name) && is_held(store, name, holder);
-        (task.service, task.slot_key()) == (service.id, SlotKey::number(state.slot))
-            || (volume::names_of(store, task).iter().any(is_moved) && !recorded(store, service, state).volumes.is_empty())
+        (Some(task.service), task.slot_key()) == (state.service, SlotKey::number(state.slot))
+            || (volume::names_of(store, task).iter().any(is_moved) && !recorded(store, state).volumes.is_empty())
     })
 }
 
@@ -501,5 +533,5 @@ pub(crate) fn binds(store: &Store, task: &Task) -> bool {
 
 /// True if a move is about to install the files of a volume, or has just done so.
 pub(crate) fn brings(store: &Store, name: &str) -> bool {
-    moves(store, is_arriving).any(|(_, state)| state.volumes.iter().any(|moved| moved == name))
+    moves(store, is_arriving).any(|state| state.volumes.iter().any(|moved| moved == name))
 }

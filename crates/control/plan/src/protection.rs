@@ -18,7 +18,7 @@ use skep_types::migrations::PREVIOUS;
 use skep_types::object::Service;
 use skep_types::path::is_system;
 use skep_types::protection::SwarmProtection;
-use skep_types::spec::{Labels, MountKind, Placement, ServiceSpec};
+use skep_types::spec::{Labels, MountKind, ServiceSpec};
 use skep_types::volume::on_node;
 
 use crate::backups;
@@ -66,7 +66,7 @@ fn resolve(store: &Store, spec: &ServiceSpec, stored: Option<&Service>) -> Swarm
             given.labels.extend(copies);
             given.tie = tie;
         }
-    } else if is_requested(&spec.labels) && pin(spec).is_some() && !has_previous_manager(store) {
+    } else if is_requested(&spec.labels) && spec.task.placement.pin().is_some() && !has_previous_manager(store) {
         given.tie = need_of_node(spec);
     }
     given
@@ -94,15 +94,10 @@ fn namesake(store: &Store, service: &Service) -> Option<String> {
     Some(format!("another service has other files under the name {name}: copy these to a volume with a name of its own"))
 }
 
-/// Returns the constraint that permits a single node.
-pub(crate) fn pin(spec: &ServiceSpec) -> Option<&String> {
-    spec.task.placement.constraints.iter().find(|constraint| Placement::names_node(constraint))
-}
-
 /// Returns the reason why a service cannot continue on another node.
 fn need_of_node(spec: &ServiceSpec) -> Option<String> {
     let container = &spec.task.container;
-    let constraint = pin(spec);
+    let constraint = spec.task.placement.pin();
     // `skep up` adds a constraint unless all nodes have the path. Other clients do not check that.
     let is_checked = constraint.is_none() && container.labels.contains_key(COMPOSE_LABEL);
     let mut binds = container.mounts.iter().filter(|mount| mount.kind == MountKind::Bind && !is_checked);
@@ -136,9 +131,11 @@ pub fn apply(store: &Store, stored: Option<&Service>, service: &mut Service) {
     service.protection = (given != SwarmProtection::default()).then(|| Box::new(given));
 }
 
-/// True while a manager runs the previous release. It may become the leader, and knows neither derived options nor manual standbys.
-pub(crate) fn has_previous_manager(store: &Store) -> bool {
-    store.managers().any(|node| node.description.form == PREVIOUS.objects)
+/// True while a manager runs the previous release. It may become the leader, and knows neither derived options nor sets. Once
+/// sets are stored, no such manager can join.
+#[must_use]
+pub fn has_previous_manager(store: &Store) -> bool {
+    !store.has_stored_sets() && store.managers().any(|node| node.description.form == PREVIOUS.objects)
 }
 
 /// Adds the options to the labels for a manager of the previous release, which would end what the labels do not request. It would also

@@ -1,13 +1,12 @@
-//! Keeps a copy of each task's volumes on a second node, and lets that node take over when the first one fails.
+//! Keeps a copy of each set of volumes on a second node, and lets that node take over when the first one fails.
 //!
-//! The leader sends [`orders`] to the nodes, and gives their reports to [`advance`]. Everything that a new leader needs is in the
-//! tables, and nodes can get each order several times.
+//! The leader sends [`orders`] to the nodes, and gives their reports to [`crate::sets::reconcile`]. Everything that a new leader needs is
+//! in the tables, and nodes can get each order several times.
 
 mod directory;
 mod ends;
 mod late;
 mod manual;
-mod sharing;
 mod step;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,24 +14,29 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skep_options::standby::{MAX_AGE, fails_over, span};
+use skep_options::volume::slot_volumes;
 use skep_state::{ObjectKey, Op, Store, Transaction, VolumeChanges};
-use skep_types::object::{Node, NodeState, Service, SlotKey, Task, TaskState, VolumeHome};
+use skep_types::object::{Node, NodeState, Service, SlotKey, Task, VolumeHome};
 use skep_types::spec::{Availability, ServiceSpec};
-use skep_types::standby::{CopyAge, Failover, Standby, StandbyDuty, StandbyOrders, StandbyReport, StandbyStep};
+use skep_types::standby::{CopyAge, Failover, MAX_DUTIES, Standby, StandbyDuty, StandbyOrders, StandbyReport, StandbyStep};
 use skep_types::volume_record::VolumeRecord;
+use skep_types::volume_set::VolumeSet;
 use skep_types::{MoveId, NodeId, Time, backup};
 use skep_units::text::brief;
 
-use crate::moving::{desired_task, image_order, in_progress, installed, name, slot_volumes};
+use crate::moving::{add_change, desired_task, image_order, in_progress, installed, name};
 use crate::placement::{can_run, lack_of_room, lasting_refusal, unfit_user};
+use crate::protection::has_previous_manager;
+use crate::sets::{self, Source, Users, policy};
+use crate::slot;
 use crate::volume::{self, Ties, User, is_returning};
-use crate::{needs_no_update, slot};
 pub use ends::add_ends;
+pub(crate) use manual::cause as manual_cause;
 pub use manual::{for_nodes, may_keep, set_manual};
-use sharing::passed_on;
-pub(crate) use sharing::{Fitness, fitness, other_users, shared};
 pub use step::{PrimaryState, StandbyFacts, StandbyVerdict, judge_standby};
 
+/// Max failovers that a set remembers.
+const MAX_FAILOVERS: usize = 32;
 /// Time after which a standby that is down is replaced. A reboot takes less, and a new standby needs all files.
 const REPLACE_AFTER: Duration = Duration::from_secs(600);
 /// Time for which a primary whose daemon has stopped is awaited. Its task is frozen, and the standby has every write.
@@ -47,27 +51,18 @@ pub type StandbyReports = BTreeMap<NodeId, Vec<StandbyReport>>;
 #[must_use]
 pub fn orders(store: &Store) -> BTreeMap<NodeId, StandbyOrders> {
     let mut all: BTreeMap<NodeId, StandbyOrders> = BTreeMap::new();
-    for service in store.with_standbys() {
-        for standby in &service.standbys {
-            let Some(settings) = sharing::settings(store, service, standby) else { continue };
-            let addr = store.node(standby.node).and_then(|node| node.dial_addr());
-            for (node, is_primary) in [(standby.primary, true), (standby.node, false)] {
-                let left_at = if is_primary || standby.is_manual { None } else { directory::left_at(store, standby) };
-                let (standby, service) = (for_nodes(standby), service.spec.name.clone());
-                all.entry(node).or_default().duties.push(StandbyDuty {
-                    standby,
-                    service,
-                    is_primary,
-                    addr,
-                    times: settings.times,
-                    left_at,
-                });
-            }
-            all.entry(standby.node)
-                .or_default()
-                .images
-                .extend(image_order(store, service, standby.node).map(|image| (standby.id, image)));
+    for (set, standby) in store.standbys() {
+        let users = Users::of(store, set);
+        let Some(policy) = policy::resolve(store, set, &users) else { continue };
+        let addr = store.node(standby.node).and_then(|node| node.dial_addr());
+        for (node, is_primary) in [(standby.primary, true), (standby.node, false)] {
+            let left_at = if is_primary || standby.is_manual { None } else { directory::left_at(store, standby) };
+            let service = users.first().map(|user| &user.service.spec.name).or(policy.services.first());
+            let (standby, service, times) = (for_nodes(standby), service.cloned().unwrap_or_default(), policy.settings.times);
+            all.entry(node).or_default().duties.push(StandbyDuty { standby, service, is_primary, addr, times, left_at });
         }
+        let image = users.first().and_then(|user| image_order(store, &user.service, standby.node));
+        all.entry(standby.node).or_default().images.extend(image.map(|image| (standby.id, image)));
     }
     all
 }
@@ -82,22 +77,22 @@ pub fn is_calm(store: &Store, reports: &StandbyReports) -> bool {
             && report
                 .is_some_and(|report| report.version == standby.version && report.request.is_none() && report.error.is_none())
     };
-    let all = || store.with_standbys().flat_map(|service| &service.standbys);
+    let all = || store.standbys().map(|(_, standby)| standby);
     let is_working = |standby: &Standby| standby.step == StandbyStep::Current && standby.error.is_none();
     // Further reports are those of standbys that have ended.
     reports.values().map(Vec::len).sum::<usize>() == 2 * all().count()
         && all().all(|standby| is_working(standby) && confirms(standby.primary, standby) && confirms(standby.node, standby))
 }
 
-/// Returns the standby of a volume's recorded files, with the service that stores it.
+/// Returns the standby of a volume's recorded files.
 #[must_use]
-pub fn of_volume<'a>(store: &'a Store, volume: &str) -> Option<(&'a Arc<Service>, &'a Standby)> {
+pub fn of_volume<'a>(store: &'a Store, volume: &str) -> Option<&'a Standby> {
     // A service on another node may have its own files under the same name.
     let holder = store.volume(volume).map(|record| record.holder);
     let is_it = |standby: &&Standby| {
         standby.volumes.iter().any(|name| name == volume) && holder.is_none_or(|holder| holder == standby.primary)
     };
-    store.with_standbys().find_map(|service| Some((service, service.standbys.iter().find(is_it)?)))
+    store.sets_with(volume).filter_map(|set| set.standby.as_ref()).find(is_it)
 }
 
 /// Returns the records of a standby's volumes that its primary holds.
@@ -107,11 +102,14 @@ fn records<'a>(store: &'a Store, standby: &'a Standby) -> impl Iterator<Item = &
 
 /// True if the primary reports that it has lost files.
 fn has_lost_files(store: &Store, standby: &Standby) -> bool {
-    records(store, standby).any(|record| volume::is_missing(store, record) && !directory::is_in_use(store, record))
+    let is_lost = |record: &VolumeRecord| volume::is_missing(store, record) && !directory::is_in_use(store, record);
+    let is_used = |record: &VolumeRecord| !store.volume_users(&record.claim.name, None).is_empty();
+    // Files that no service needs any more are not worth the latest changes of the others.
+    records(store, standby).filter(|record| is_lost(record)).any(|lost| is_used(lost) || !records(store, standby).any(is_used))
 }
 
-/// Names a service that relies on a standby, but could not run on its node. Any of the services of shared volumes may store the standby, so
-/// a drain must not take the files along for that one alone. After a loss, some running services are better than none.
+/// Names a service that relies on a standby, but could not run on its node. A drain must not take shared
+/// volumes along for some of their services. After a loss, some running services are better than none.
 pub(crate) fn left_behind(store: &Store, standby: &Standby) -> Option<String> {
     let mut users = volume::tied(store, standby.volumes.iter().cloned()).users;
     users.retain(|user| fails_over(&user.service));
@@ -138,7 +136,7 @@ fn is_leaving(store: &Store, standby: &Standby, primary: &Node) -> bool {
 pub fn unanswered(store: &Store, node: NodeId) -> Vec<StandbyReport> {
     let port = skep_types::gossip::PORT;
     let error = format!("the leader does not reach its TCP port {port}, which can freeze the task: run skep network doctor");
-    let all = store.with_standbys().flat_map(|service| &service.standbys);
+    let all = store.standbys().map(|(_, standby)| standby);
     let own = all.filter(|standby| [standby.primary, standby.node].contains(&node));
     own.map(|standby| StandbyReport { id: standby.id, error: Some(error.clone()), ..StandbyReport::default() }).collect()
 }
@@ -180,8 +178,8 @@ pub(crate) fn hands_over(store: &Store, standby: &Standby) -> bool {
 
 /// The same for a state of the primary that need not be in the tables.
 pub(crate) fn takes_over_from(store: &Store, standby: &Standby, primary: &Node) -> bool {
-    let service = store.with_standbys().find(|service| service.standbys.contains(standby));
-    let can_run = service.is_some_and(|service| can_take_over(store, service, standby));
+    let users = Users::of_standby(store, standby);
+    let can_run = manual::cause(store, &users, standby, None).is_none() && can_take_over(store, &users, standby);
     let is_working = standby.step != StandbyStep::Outdated && standby.error.is_none();
     can_run && is_working && is_leaving(store, standby, primary)
 }
@@ -202,15 +200,22 @@ pub(crate) fn needs_node(store: &Store, service: &Service, slot: u64) -> bool {
     desired_task(store, service, slot).is_some() || sleeps(service, slot)
 }
 
-/// Returns the reason why the slot of a standby does not continue on the node with the copy. Leaves out what passes within seconds.
-pub(crate) fn obstacle(store: &Store, service: &Service, standby: &Standby) -> Option<String> {
+/// True if a node could take over a set at a user's request: one of its services could run there, or it has none.
+#[must_use]
+pub fn could_continue(store: &Store, users: &Users, node: &Node) -> bool {
+    match users.first() {
+        Some(_) => users.requesting().any(|user| could_run(store, &user.service, node)),
+        None => node.accepts_tasks(),
+    }
+}
+
+/// Returns the reason why a slot does not continue on the node with the copy, even if the standby is not manual. Leaves out what passes
+/// within seconds.
+pub(crate) fn obstacle(store: &Store, service: &Service, slot: u64, standby: &Standby) -> Option<String> {
     if is_moving(store, standby) {
         return Some("the volumes are being moved".to_owned());
     }
-    if let Some(cause) = manual::cause(store, service, standby) {
-        return Some(cause);
-    }
-    if !needs_node(store, service, standby.slot) {
+    if !needs_node(store, service, slot) {
         return Some(format!("{} has no task", service.spec.name));
     }
     let Some(node) = store.node(standby.node) else { return Some("its node was removed".to_owned()) };
@@ -218,9 +223,10 @@ pub(crate) fn obstacle(store: &Store, service: &Service, standby: &Standby) -> O
     (!reasons.is_empty()).then(|| format!("{}: {}", node.name(), reasons.join(", ")))
 }
 
-/// True if the slot of a standby needs a node, and could run on the one with the copy now.
-fn can_take_over(store: &Store, service: &Service, standby: &Standby) -> bool {
-    store.node(standby.node).is_some_and(|node| node.accepts_tasks()) && obstacle(store, service, standby).is_none()
+/// True if a user of a standby needs a node, and could run on the one with the copy now.
+fn can_take_over(store: &Store, users: &Users, standby: &Standby) -> bool {
+    store.node(standby.node).is_some_and(|node| node.accepts_tasks())
+        && users.active().any(|user| obstacle(store, &user.service, user.slot, standby).is_none())
 }
 
 /// True if the managers have no quorum without a node. A primary that loses its standby needs them to continue, so the loss of such a
@@ -230,17 +236,16 @@ pub fn ends_quorum(store: &Store, node: &Node) -> bool {
     node.is_voter() && store.managers().filter(|other| other.is_voter()).nth(2).is_none()
 }
 
-/// Returns the volumes of a slot and the others on its node that are tied to them, with all users.
-fn volumes(store: &Store, service: &Service, slot: u64, primary: NodeId) -> (Vec<String>, Ties) {
-    let ties = volume::tied(store, volume::names(store, service, slot));
-    let mut names = slot_volumes(service, slot);
+/// Returns the members of a set that a standby would copy from a source, with all users.
+fn volumes(store: &Store, set: &VolumeSet, source: &Source<'_>) -> (Vec<String>, Ties) {
+    let (names, ties) = sets::members(store, set, source);
+    let own = source.running().map(|user| slot_volumes(&user.service, user.slot)).unwrap_or_default();
     // A volume whose first task has not run yet does not exist.
     let can_be_copied = |name: &String| {
-        let volume = store.node(primary).and_then(|node| node.volume(name));
-        volume.is_none_or(|volume| volume.files.is_some() && !volume.has_options)
+        let volume = store.node(source.node).and_then(|node| node.volume(name));
+        own.contains(name) || volume.is_none_or(|volume| volume.files.is_some() && !volume.has_options)
     };
-    names.extend(ties.held_by(store, primary).into_iter().filter(can_be_copied));
-    (names.into_iter().collect(), ties)
+    (names.into_iter().filter(can_be_copied).collect(), ties)
 }
 
 /// True if a node keeps the backups of these volumes. After a failover to it, they would fail.
@@ -263,23 +268,24 @@ fn holds_any(store: &Store, node: NodeId, volumes: &[String]) -> bool {
 
 /// Returns the best node for a new standby: the one to which the volumes return, or one whose loss leaves a quorum, that suits all users of the volumes, that does not keep their
 /// backups, and that has few other parts of the service, standbys and tasks.
-fn choose(store: &Store, service: &Service, slot: u64, primary: NodeId) -> Option<NodeId> {
+fn choose(store: &Store, set: &VolumeSet, source: &Source<'_>) -> Option<NodeId> {
     let mut copies: BTreeMap<NodeId, usize> = BTreeMap::new();
-    let others = store.with_standbys().filter(|other| other.id != service.id).flat_map(|other| &other.standbys);
-    others.chain(&service.standbys).for_each(|standby| *copies.entry(standby.node).or_default() += 1);
-    let (names, ties) = volumes(store, service, slot, primary);
+    store.standbys().for_each(|(_, standby)| *copies.entry(standby.node).or_default() += 1);
+    let ((names, ties), primary) = (volumes(store, set, source), source.node);
+    let service = source.user.map(|user| &*user.service);
     let home = directory::home(store, &names, primary).map(|node| node.id);
     let is_suitable = |node: &&Arc<Node>| {
         node.id != primary
             && node.addr.is_some()
             && node.description.disk().is_writable()
             && node.has_working_disks(&names)
-            && could_run(store, service, node)
+            && service.map_or(node.accepts_tasks(), |service| could_run(store, service, node))
             && !holds_any(store, node.id, &names)
             && !names.iter().any(|name| volume::has_unrelated_files(store, node, name))
     };
     let rank = |node: &&Arc<Node>| {
-        let load = (store.live_on(service.id, node.id), copies.get(&node.id).copied().unwrap_or(0), store.load(node.id).tasks);
+        let own = service.map(|service| store.live_on(service.id, node.id));
+        let load = (own, copies.get(&node.id).copied().unwrap_or(0), store.load(node.id).tasks);
         let is_home = home == Some(node.id) && ties.fit(node);
         (
             node.underlay.is_cut_off,
@@ -299,60 +305,55 @@ fn choose(store: &Store, service: &Service, slot: u64, primary: NodeId) -> Optio
 
 /// True if the files of a standby's primary are being copied to another node, which does not use them yet.
 pub(crate) fn is_moving(store: &Store, standby: &Standby) -> bool {
-    standby.volumes.iter().any(|name| in_progress(store, name).is_some_and(|(_, state)| state.from == standby.primary))
+    standby.volumes.iter().any(|name| in_progress(store, name).is_some_and(|state| state.from == standby.primary))
 }
 
-/// Returns the slots of a service that get standbys. A stopped service keeps those that it had.
+/// Returns the slots of a service that get standbys. Those that a user has stopped also keep the ones that they had.
 pub(crate) fn slots(store: &Store, service: &Service) -> BTreeSet<u64> {
-    if manual::is_parked(store, service) {
-        service.standbys.iter().map(|standby| standby.slot).chain([1]).collect()
-    } else {
-        slot::numbers(store, service)
-    }
+    let slots = slot::numbers(store, service);
+    if slots.is_empty() { [1].into() } else { slots }
 }
 
-/// True if a standby is no longer needed, or should be on another node. `slots` are those of the service.
-fn is_obsolete(store: &Store, service: &Service, slots: &BTreeSet<u64>, standby: &Standby, now: Time) -> bool {
-    let own = slot_volumes(service, standby.slot);
+/// True if a standby no longer has the files that the swarm uses.
+fn is_void(store: &Store, set: &VolumeSet, users: &Users, standby: &Standby) -> bool {
     let is_elsewhere = |name: &String| store.volume(name).is_some_and(|record| record.holder != standby.primary);
-    if !slots.contains(&standby.slot)
-        || own.iter().any(|name| !standby.volumes.contains(name))
-        || volume::names(store, service, standby.slot).iter().any(is_elsewhere)
-        || holds_any(store, standby.node, &standby.volumes)
-        || (sharing::keeps_others_waiting(store, service, standby) && primary_state(store, standby, now) == PrimaryState::Ready)
-    {
-        return true;
-    }
-    let Some(node) = store.node(standby.node) else { return true };
-    if is_moving(store, standby) {
-        return false;
-    }
-    let (task, is_parked) = (desired_task(store, service, standby.slot), manual::is_parked(store, service));
-    // The task uses other files, or a user has removed them.
-    if task.and_then(|task| task.node).is_some_and(|node| node != standby.primary)
-        || (is_parked && own.iter().any(|name| store.volume(name).is_none()))
-    {
-        return true;
-    }
-    // The copy stays as long as no other one can be made.
-    let has_source = match task {
-        Some(task) => task.status.state == TaskState::Running,
-        None => is_parked && manual::holder(store, service, standby.slot).is_some(),
+    let has_left = |user: &User| {
+        desired_task(store, &user.service, user.slot).and_then(|task| task.node).is_some_and(|node| node != standby.primary)
     };
-    if primary_state(store, standby, now) != PrimaryState::Ready || !has_source {
+    let has_records = set.slot.is_none() && standby.volumes.iter().any(|name| store.volume(name).is_some());
+    holds_any(store, standby.node, &standby.volumes)
+        || match has_records {
+            true => standby.volumes.iter().any(is_elsewhere),
+            false => !is_moving(store, standby) && users.active().any(has_left),
+        }
+}
+
+/// True if a node would refuse a standby, and another one should keep its place there. Those of volumes in use come first.
+fn must_give_way(store: &Store, users: &Users, standby: &Standby) -> bool {
+    let others = || store.standbys().map(|(_, other)| other).filter(|other| other.id != standby.id);
+    let is_full = |node: NodeId| others().filter(|other| [other.primary, other.node].contains(&node)).count() >= MAX_DUTIES;
+    users.active().next().is_none() && (is_full(standby.primary) || is_full(standby.node))
+}
+
+/// True if a standby is void, or a better one can begin. It stays as long as no other copy can be made.
+fn is_obsolete(store: &Store, set: &VolumeSet, users: &Users, standby: &Standby, now: Time) -> bool {
+    let Some(node) = store.node(standby.node).filter(|_node| !is_void(store, set, users, standby)) else { return true };
+    if is_moving(store, standby) || primary_state(store, standby, now) != PrimaryState::Ready {
         return false;
     }
-    let (names, ties) = volumes(store, service, standby.slot, standby.primary);
-    if standby.volumes != names {
+    let sources = sets::sources(store, set, users);
+    let Some(source) = sources.first() else { return false };
+    let (names, ties) = volumes(store, set, source);
+    if standby.volumes != names || must_give_way(store, users, standby) {
         return true;
     }
     let is_unsuitable = (node.state != NodeState::Ready && now.since(node.state_since) > REPLACE_AFTER)
         || (node.spec.availability == Availability::Drain && !is_returning(node))
-        || !may_keep(service, node)
+        || source.user.is_some_and(|user| !may_keep(&user.service, node))
         || !node.description.disk().is_writable()
         || !node.has_working_disks(&standby.volumes)
         || standby.volumes.iter().any(|name| volume::has_unrelated_files(store, node, name));
-    let other = || choose(store, service, standby.slot, standby.primary).filter(|other| *other != standby.node);
+    let other = || choose(store, set, source).filter(|other| *other != standby.node);
     let keeps_quorum = |other: NodeId| store.node(other).is_some_and(|other| !ends_quorum(store, other));
     let home = directory::home(store, &standby.volumes, standby.primary);
     let home = home.filter(|home| ties.fit(home));
@@ -364,52 +365,49 @@ fn is_obsolete(store: &Store, service: &Service, slots: &BTreeSet<u64>, standby:
         || has_returned
 }
 
-/// Returns a new standby for a slot whose task runs, or whose service is stopped.
-fn begin(store: &Store, service: &Service, slot: u64, now: Time, ids: &mut dyn FnMut() -> u128) -> Option<Standby> {
-    let is_current = |task: &Task| task.revision == service.revision || needs_no_update(store, task);
-    let runs =
-        |task: &&Arc<Task>| task.status.state == TaskState::Running && is_current(task) && !volume::is_displaced(store, task);
-    let primary = if manual::is_parked(store, service) {
-        manual::holder(store, service, slot)?
-    } else {
-        desired_task(store, service, slot).filter(runs)?.node?
-    };
-    let primary = store.node(primary).filter(|node| node.state == NodeState::Ready)?.id;
-    if shared(store, service, slot).is_some() {
+/// Returns a new standby for a set that has its members.
+pub(crate) fn begin(store: &Store, set: &VolumeSet, now: Time, ids: &mut dyn FnMut() -> u128) -> Option<Standby> {
+    let users = Users::of(store, set);
+    let sources = sets::sources(store, set, &users);
+    let (source, node) = sources.iter().find_map(|source| Some((source, choose(store, set, source)?)))?;
+    let (volumes, primary) = (volumes(store, set, source).0, source.node);
+    // A slot with its own files can also mount recorded ones. Two takeovers would replace each other's files.
+    let mut others = volumes.iter().flat_map(|name| store.sets_with(name)).filter_map(|other| other.standby.as_ref());
+    if volumes.is_empty() || others.any(|other| other.primary == primary) {
         return None;
     }
-    let volumes = volumes(store, service, slot, primary).0;
-    // It may be stored with a service that is no longer tied to this one. Two takeovers would replace each other's files.
-    let others = store.with_standbys().filter(|other| other.id != service.id).flat_map(|other| &other.standbys);
-    if others.filter(|other| other.primary == primary).any(|other| other.volumes.iter().any(|name| volumes.contains(name))) {
-        return None;
-    }
-    let node = choose(store, service, slot, primary)?;
-    let id = MoveId(ids());
-    let step = StandbyStep::Outdated;
     let standby = Standby {
-        id,
-        slot,
+        id: MoveId(ids()),
+        slot: source.user.map_or(0, |user| user.slot),
         volumes,
         primary,
         node,
         version: 1,
-        step,
+        step: StandbyStep::Outdated,
         since: now,
         error: None,
         late: None,
         accepted_age: None,
         is_manual: false,
     };
-    Some(Standby { is_manual: manual::cause(store, service, &standby).is_some(), ..standby })
+    if must_give_way(store, &users, &standby) {
+        return None;
+    }
+    let is_manual = manual::cause(store, &users, &standby, None).is_some();
+    // The previous release would let a manual standby take over.
+    (!is_manual || !has_previous_manager(store)).then_some(Standby { is_manual, ..standby })
 }
 
-/// Ends the standbys of some volumes whose files are replaced. A failover would bring the replaced ones back. Returns true if there were
-/// any.
-pub fn end(service: &mut Service, volumes: &[String]) -> bool {
-    let before = service.standbys.len();
-    service.standbys.retain(|standby| !standby.volumes.iter().any(|name| volumes.contains(name)));
-    service.standbys.len() < before
+/// Ends the standbys of some volumes whose files are replaced. A failover would bring the replaced ones back.
+pub fn end<'a>(store: &Store, volumes: impl IntoIterator<Item = &'a String>, transaction: &mut Transaction) {
+    for name in volumes {
+        let has_them = |set: &&Arc<VolumeSet>| {
+            set.standby.as_ref().is_some_and(|standby| set.slot.is_none() || volume::is_held(store, name, standby.primary))
+        };
+        for set in store.sets_with(name).filter(has_them) {
+            transaction.put_set(VolumeSet { standby: None, ..transaction.changed_set(set) });
+        }
+    }
 }
 
 /// Begins a step.
@@ -433,20 +431,34 @@ fn reported_error(store: &Store, standby: &Standby, facts: &StandbyFacts<'_>) ->
 }
 
 /// Records a failover, and makes the standby the holder of the volumes. The planner then starts all of their users there.
-fn switch(store: &Store, service: &mut Service, standby: &Standby, copy: CopyAge, transaction: &mut Transaction) {
-    let slot = standby.slot;
-    let from = standby.primary;
-    let to = standby.node;
-    let now = transaction.time;
-    let failover = Failover { id: standby.id, slot, from, to, at: now, copy, stays: false };
-    sharing::note_failover(store, service, standby, &failover, transaction);
-    service.volume_nodes.iter_mut().filter(|(other, _)| *other == slot).for_each(|(_, node)| *node = to);
+fn switch(store: &Store, set: &mut VolumeSet, users: &Users, standby: &Standby, copy: CopyAge, transaction: &mut Transaction) {
+    let (from, to, now) = (standby.primary, standby.node, transaction.time);
+    // A planned failover must not hide an earlier loss.
+    set.failovers.retain(|old| old.from != from || (copy.missing.is_zero() && !old.copy.missing.is_zero()));
+    set.failovers.push(Failover { id: standby.id, slot: standby.slot, from, to, at: now, copy, stays: false });
+    set.failovers.drain(..set.failovers.len().saturating_sub(MAX_FAILOVERS));
     let mut changes = VolumeChanges::new(store);
     for record in records(store, standby) {
         changes.put(installed(store, record, standby.id, to, now));
     }
     changes.add_to(transaction);
-    for task in store.tasks_of_slot(service.id, SlotKey::number(slot)).filter(|task| task.is_desired()) {
+    // The records lead all tasks there. A home also does without them, and must not be chosen for volumes that stay behind.
+    let has_all = |user: &&User| slot_volumes(&user.service, user.slot).iter().all(|name| standby.volumes.contains(name));
+    let first = users.requesting().find(has_all);
+    let services: BTreeMap<_, _> = users.all().map(|user| (user.service.id, &user.service)).collect();
+    for old in services.into_values() {
+        let mut service = Service::clone(old);
+        if standby.is_manual {
+            transaction.ops.extend(store.node(to).and_then(|node| manual::tie_to(&mut service, node)));
+        }
+        let own = first.filter(|user| user.service.id == old.id).map(|user| user.slot);
+        service.volume_nodes.iter_mut().filter(|(slot, _)| Some(*slot) == own).for_each(|(_, node)| *node = to);
+        if service != **old {
+            add_change(transaction, service);
+        }
+    }
+    let tasks = first.into_iter().flat_map(|user| store.tasks_of_slot(user.service.id, SlotKey::number(user.slot)));
+    for task in tasks.filter(|task| task.is_desired()) {
         let home = VolumeHome { left: Some((from, now)), is_chosen: true, ..VolumeHome::new(to, now) };
         transaction.reads.push((ObjectKey::Task(task.id), task.meta.version));
         transaction.ops.push(Op::PutTask(Box::new(Task { home: Some(Box::new(home)), ..(**task).clone() })));
@@ -455,18 +467,22 @@ fn switch(store: &Store, service: &mut Service, standby: &Standby, copy: CopyAge
 
 /// Returns the next failover from a node that is down, if its standby works as expected, with the volumes that it saves. For forecasts.
 pub(crate) fn expected_failover(store: &Store, now: Time) -> Option<(Transaction, Vec<String>)> {
-    let mut all = store.with_standbys().flat_map(|service| service.standbys.iter().map(move |standby| (service, standby)));
-    let (service, standby) = all.find(|(service, standby)| {
+    let is_due = |standby: &Standby| {
         standby.step == StandbyStep::Current
             && standby.error.is_none()
             && store.node(standby.primary).is_some_and(|node| node.state == NodeState::Down)
-            && !is_obsolete(store, service, &slot::numbers(store, service), standby, now)
-            && can_take_over(store, service, standby)
-    })?;
-    let mut next = Service::clone(service);
-    next.standbys.retain(|other| other.id != standby.id);
+    };
+    let due = store.standbys().filter(|(_, standby)| is_due(standby));
+    let (set, standby, users) =
+        due.map(|(set, standby)| (set, standby, Users::of(store, set))).find(|(set, standby, users)| {
+            !standby.is_manual
+                && manual::cause(store, users, standby, None).is_none()
+                && !is_void(store, set, users, standby)
+                && can_take_over(store, users, standby)
+        })?;
+    let mut next = VolumeSet { standby: None, ..VolumeSet::clone(set) };
     let mut transaction = Transaction::new(now, Vec::new(), Vec::new());
-    switch(store, &mut next, standby, CopyAge::default(), &mut transaction);
+    switch(store, &mut next, &users, standby, CopyAge::default(), &mut transaction);
     for op in &mut transaction.ops {
         if let Op::PutNode(node) = op
             && node.id == standby.node
@@ -475,83 +491,61 @@ pub(crate) fn expected_failover(store: &Store, now: Time) -> Option<(Transaction
             node.description.volumes = None;
         }
     }
-    transaction.ops.push(Op::PutService(Box::new(next)));
+    transaction.put_set(next);
     Some((transaction, standby.volumes.clone()))
 }
 
-/// Returns the transaction that brings the standbys of a service one step further. `None` if nothing changes.
-#[must_use]
-pub fn advance(
+/// Brings the standby of a set one step further, or ends it. The changes of other objects are added to the transaction.
+pub(crate) fn advance(
     store: &Store,
-    service: &Service,
+    set: &mut VolumeSet,
+    users: &Users,
     reports: &StandbyReports,
-    now: Time,
-    ids: &mut dyn FnMut() -> u128,
-) -> Option<Transaction> {
-    let slots = slots(store, service);
-    if let Some(transaction) = sharing::hand_on(store, service, &slots, now) {
-        return Some(transaction);
+    transaction: &mut Transaction,
+) {
+    let now = transaction.time;
+    let Some((old, settings)) = &set.standby.take().zip(set.policy.as_ref().map(|policy| policy.settings)) else { return };
+    let is_manual = manual::cause(store, users, old, None).is_some();
+    if is_obsolete(store, set, users, old, now) || (is_manual && has_previous_manager(store)) {
+        return;
     }
-    let mut transaction = Transaction::new(now, vec![(ObjectKey::Service(service.id), service.meta.version)], Vec::new());
-    let mut next = Service { standbys: Vec::new(), ..service.clone() };
-    if store.options(service.id).standby().is_some() {
-        let all: Vec<Standby> = service.standbys.iter().map(|standby| passed_on(service, standby, &slots)).collect();
-        for old in all.iter().filter(|standby| !is_obsolete(store, service, &slots, standby, now)) {
-            let Some(settings) = sharing::settings(store, service, old) else { continue };
-            let report = |node| reports.get(&node).and_then(|all| all.iter().find(|report| report.id == old.id));
-            let facts = StandbyFacts {
-                primary: reported_state(store, old, report(old.primary), now),
-                can_run: can_take_over(store, service, old),
-                is_manual: manual::cause(store, service, old).is_some(),
-                elapsed: now.since(old.since),
-                is_down: store.node(old.node).is_none_or(|node| node.state == NodeState::Down),
-                // A primary without its files has nothing to continue with, so it must not prevent the takeover.
-                of_primary: report(old.primary).filter(|_| !has_lost_files(store, old)),
-                of_standby: report(old.node),
-                max_age: settings.max_age,
-            };
-            if late::needs_more_room(store, service, old, &facts) {
-                continue;
-            }
-            let late = late::age(old, &facts, settings.times.interval);
-            let mut standby = Standby { error: reported_error(store, old, &facts), late, ..old.clone() };
-            let verdict = judge_standby(old, &facts);
-            let is_given_up =
-                matches!(verdict, StandbyVerdict::End | StandbyVerdict::Enter(StandbyStep::Current | StandbyStep::Outdated));
-            if is_given_up && matches!(old.step, StandbyStep::TakingOver | StandbyStep::Installing) {
-                directory::note_failure(store, &mut next, old);
-            }
-            match verdict {
-                StandbyVerdict::Stay => {}
-                StandbyVerdict::AwaitsBoot => {
-                    let primary = name(store, old.primary);
-                    standby.error = Some(format!("it has just started, and waits {} for {primary}", span(step::COMMON_START)));
-                }
-                StandbyVerdict::TooOld => {
-                    let limit = old.accepted_age.map_or_else(|| format!("{} ({MAX_AGE})", span(settings.max_age)), span);
-                    standby.error = Some(format!("its copy is older than {limit}"));
-                }
-                StandbyVerdict::Enter(step) => enter(&mut standby, step, now),
-                // Each switch writes both nodes, so the next one follows in its own transaction.
-                StandbyVerdict::Switch(_) if next.failovers != service.failovers => {}
-                StandbyVerdict::Switch(copy) => {
-                    switch(store, &mut next, old, copy, &mut transaction);
-                    continue;
-                }
-                StandbyVerdict::End => continue,
-            }
-            set_manual(&mut standby, facts.is_manual);
-            next.standbys.push(standby);
+    let report = |node| reports.get(&node).and_then(|all| all.iter().find(|report| report.id == old.id));
+    let facts = StandbyFacts {
+        primary: reported_state(store, old, report(old.primary), now),
+        can_run: !is_manual && can_take_over(store, users, old),
+        is_manual,
+        elapsed: now.since(old.since),
+        is_down: store.node(old.node).is_none_or(|node| node.state == NodeState::Down),
+        // A primary without its files has nothing to continue with, so it must not prevent the takeover.
+        of_primary: report(old.primary).filter(|_| !has_lost_files(store, old)),
+        of_standby: report(old.node),
+        max_age: settings.max_age,
+    };
+    if late::needs_more_room(store, set, users, old, &facts) {
+        return;
+    }
+    let late = late::age(old, &facts, settings.times.interval);
+    let mut standby = Standby { error: reported_error(store, old, &facts), late, ..old.clone() };
+    let verdict = judge_standby(old, &facts);
+    let is_given_up =
+        matches!(verdict, StandbyVerdict::End | StandbyVerdict::Enter(StandbyStep::Current | StandbyStep::Outdated));
+    if is_given_up && matches!(old.step, StandbyStep::TakingOver | StandbyStep::Installing) {
+        directory::note_failure(store, set, old);
+    }
+    match verdict {
+        StandbyVerdict::Stay => {}
+        StandbyVerdict::AwaitsBoot => {
+            let primary = name(store, old.primary);
+            standby.error = Some(format!("it has just started, and waits {} for {primary}", span(step::COMMON_START)));
         }
-        // A slot whose standby has just ended gets the next one with the next decision, which sees the new home of its task.
-        for slot in slots.into_iter().filter(|slot| all.iter().all(|old| old.slot != *slot)) {
-            let new = begin(store, &next, slot, now, ids);
-            next.standbys.extend(new);
+        StandbyVerdict::TooOld => {
+            let limit = old.accepted_age.map_or_else(|| format!("{} ({MAX_AGE})", span(settings.max_age)), span);
+            standby.error = Some(format!("its copy is older than {limit}"));
         }
+        StandbyVerdict::Enter(step) => enter(&mut standby, step, now),
+        StandbyVerdict::Switch(copy) => return switch(store, set, users, old, copy, transaction),
+        StandbyVerdict::End => return,
     }
-    if next.standbys == service.standbys {
-        return None;
-    }
-    transaction.ops.push(Op::PutService(Box::new(next)));
-    Some(transaction)
+    set_manual(&mut standby, is_manual);
+    set.standby = Some(standby);
 }

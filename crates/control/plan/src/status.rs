@@ -157,7 +157,7 @@ fn of_volume(
         !is_scheduled && !users.is_empty() && users.iter().all(|user| user.service.spec.labels.contains_key(EXPIRES));
     // The obstacles differ between the services that share a standby.
     let slots = of_users().flat_map(|service| &service.slots).filter(|slot| slot.copies(name));
-    let standby = slots.max_by_key(|slot| Verdict::of(&slot.problems)).cloned();
+    let standby = slots.max_by_key(|slot| Verdict::of(&slot.problems)).cloned().or_else(|| standbys::of_unused(store, name));
     let mut problems = Vec::new();
     if !users.is_empty() {
         problems.extend(lost_files(store, record));

@@ -13,6 +13,8 @@ use skep_types::{ClusterId, Ipv4Net, NetworkId, NodeId, ServiceId, TaskId, Time}
 
 use super::*;
 
+use skep_types::volume_set::VolumeSet;
+
 mod containers;
 mod deploys;
 mod example;
@@ -126,6 +128,34 @@ impl Testbed {
     fn apply(&mut self, t: &Transaction) {
         let changes = self.store.apply(self.index, t).unwrap();
         changes.iter().for_each(|c| self.dirty.note(c));
+    }
+
+    /// Writes a transaction as the leader does.
+    fn commit(&mut self, mut t: Transaction) {
+        if crate::protection::has_previous_manager(&self.store) {
+            t = crate::sets::migrations::for_previous(&self.store, t).unwrap();
+        }
+        self.index += 1;
+        self.apply(&t);
+    }
+
+    /// Lets the leader decide once about each set.
+    fn reconcile_sets(&mut self, reports: &crate::standby::StandbyReports) {
+        for set in crate::sets::all(&self.store) {
+            let mut numbers = (u128::from(self.index) << 8)..;
+            let next = crate::sets::reconcile(&self.store, &set, reports, self.now, &mut || numbers.next().unwrap());
+            next.into_iter().for_each(|next| self.commit(next));
+        }
+    }
+
+    fn edit_sets(&mut self, edit: impl Fn(&mut VolumeSet)) {
+        let mut all: Vec<VolumeSet> = self.store.sets().map(|set| VolumeSet::clone(set)).collect();
+        all.iter_mut().for_each(edit);
+        self.write(all.into_iter().map(|set| Op::PutSet(Box::new(set))).collect());
+    }
+
+    fn standbys(&self) -> Vec<skep_types::standby::Standby> {
+        self.store.standbys().map(|(_, standby)| standby.clone()).collect()
     }
 
     fn node(&mut self, id: u128, f: impl FnOnce(&mut Node)) {

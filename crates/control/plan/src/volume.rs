@@ -38,7 +38,7 @@ pub(crate) use restored::{absent_nodes, has_newest, is_absent, is_unconfirmed};
 pub use restored::{moved_since_backup, open_choices, open_choices_for_previous, restored_at};
 pub(crate) use returned::follow_return;
 pub use ties::{Ties, User, is_namesake, names, needed_on, tied, users};
-pub(crate) use ties::{is_held, names_of, other_users, slots, wait, with_group};
+pub(crate) use ties::{is_held, names_of, wait, with_group};
 
 pub(crate) fn has_volumes(service: &Service) -> bool {
     on_node(&service.spec.task.container).next().is_some()

@@ -13,6 +13,7 @@ use skep_types::history::ServiceHistory;
 use skep_types::object::{Meta, Network, Node, Service, Task, TaskState, Version};
 use skep_types::site::Issuer;
 use skep_types::spec::TaskSpec;
+use skep_types::volume_set::VolumeSet;
 use skep_types::{FileId, NetworkId, NodeId, ServiceId, TaskId, Time};
 
 use crate::{Change, Op, Rejection, ServiceTag, Store, Transaction};
@@ -51,6 +52,9 @@ impl Store {
     /// [`Rejection`].
     pub fn apply(&mut self, index: u64, transaction: &Transaction) -> Result<Vec<Change>, Rejection> {
         self.applied = index;
+        if transaction.writes_sets() {
+            self.store_sets();
+        }
         if let Some((key, _)) = transaction.reads.iter().find(|(key, version)| self.version(*key) != *version) {
             return Err(Rejection::Stale { key: *key });
         }
@@ -72,6 +76,7 @@ impl Store {
                 }
             }
         }
+        self.follow_services(&mut changes);
         let ended = self.deploy_events(transaction);
         for (stack, deploy) in &transaction.deploys {
             set(&mut self.deploys, stack.clone(), deploy.clone());
@@ -134,6 +139,13 @@ impl Store {
                 Ok(Some(Change::Site { old, new: Some(new) }))
             }
             Op::DeleteSite(name) => Ok(self.sites.remove(name).map(|old| Change::Site { old: Some(old), new: None })),
+            Op::PutSet(set) => {
+                self.sets.check(set)?;
+                let meta = stamp(self.set(set.id).map(|o| o.meta), version, time);
+                let new = Some(Arc::new(VolumeSet { meta, ..(**set).clone() }));
+                Ok(Some(Change::Set { old: self.sets.replace(set.id, new.clone()), new }))
+            }
+            Op::DeleteSet(id) => Ok(self.sets.replace(*id, None).map(|old| Change::Set { old: Some(old), new: None })),
             Op::DeleteNode(id) => Ok(self.delete_node(*id)),
             Op::DeleteService(id) => Ok(self.delete_service(*id)),
             Op::DeleteTask(id) => Ok(self.delete_task(*id)),
@@ -179,6 +191,10 @@ impl Store {
     }
 
     fn put_service(&mut self, mut service: Service, version: Option<u64>, time: Time) -> Result<Change, Rejection> {
+        if self.sets.are_stored {
+            // Its proposer may have read it before that.
+            service = service.without_set_state();
+        }
         let (id, old) = (service.id, self.services.get(&service.id).cloned());
         service.meta = stamp(old.as_ref().map(|o| o.meta), version, time);
         let services = &self.services;
@@ -330,6 +346,11 @@ impl Store {
                 new.iter().for_each(|f| self.index.remove_file(f));
                 old.iter().for_each(|f| self.index.add_file(f));
                 set(&mut self.files, id, old);
+            }
+            Some(Change::Set { old, new }) => {
+                if let Some(id) = new.iter().chain(&old).next().map(|set| set.id) {
+                    self.sets.replace(id, old);
+                }
             }
             Some(Change::Site { old, new }) => {
                 if let Some(name) = new.iter().chain(&old).next().map(|site| site.name.clone()) {

@@ -262,6 +262,7 @@ impl Op {
             Self::PutTask(o) => Some(ObjectKey::Task(o.id)),
             Self::PutNetwork(o) => Some(ObjectKey::Network(o.id)),
             Self::PutFile(o) => Some(ObjectKey::File(o.id)),
+            Self::PutSet(o) => Some(ObjectKey::Set(o.id)),
             Self::PutRevision { service, revision, .. } => Some(ObjectKey::Revision(*service, *revision)),
             _ => None,
         }
@@ -275,6 +276,7 @@ impl Op {
             Self::DeleteTask(id) => Some(ObjectKey::Task(*id)),
             Self::DeleteNetwork(id) => Some(ObjectKey::Network(*id)),
             Self::DeleteFile(id) => Some(ObjectKey::File(*id)),
+            Self::DeleteSet(id) => Some(ObjectKey::Set(*id)),
             Self::DeleteRevision { service, revision } => Some(ObjectKey::Revision(*service, *revision)),
             _ => None,
         }
@@ -302,6 +304,7 @@ impl Store {
             ObjectKey::Task(id) => self.task(id).map(|object| encode(&**object)),
             ObjectKey::Network(id) => self.network(id).map(|object| encode(&**object)),
             ObjectKey::File(id) => self.file(id).map(|object| encode(&**object)),
+            ObjectKey::Set(id) => self.set(id).map(|object| encode(&**object)),
             ObjectKey::Revision(..) => None,
         };
         bytes.map_or(Ok(Value::Nil), |bytes| tree(&bytes?))

@@ -17,6 +17,7 @@ use skep_types::object::{Cluster, Network, Node, Service, Task};
 use skep_types::site::{Issuer, Site};
 use skep_types::spec::TaskSpec;
 use skep_types::stack::StoredStack;
+use skep_types::volume_set::VolumeSet;
 
 use crate::codec::{Inline, SnapshotRecord, Unknown, Unreadable, unreadable};
 use crate::timeline::RecordedEvent;
@@ -46,6 +47,9 @@ pub struct Dump {
     issuer: Option<Inline<Issuer>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     sites: Vec<Inline<Site>>,
+    /// `None` as long as the sets are derived from the services.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    sets: Option<Vec<SnapshotRecord<VolumeSet>>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     timeline: Vec<Inline<RecordedEvent>>,
     /// Fields that the writing release did not know.
@@ -130,6 +134,7 @@ impl Store {
             alerts: self.alerts.clone().map(Inline),
             issuer: self.issuer.clone().map(Inline),
             sites: self.sites.values().cloned().map(Inline).collect(),
+            sets: self.sets.are_stored.then(|| self.sets().map(SnapshotRecord::from).collect()),
             timeline: self.timeline.since(0).into_iter().map(Inline).collect(),
             unknown: self.unknown.iter().map(|(key, fields)| (*key, (**fields).clone())).collect(),
         }
@@ -178,6 +183,13 @@ impl Store {
             store.index.add_file(&f);
             store.files.insert(f.id, f);
         }
+        store.sets.are_stored = dump.sets.is_some();
+        for set in dump.sets.into_iter().flatten() {
+            let set = fields.read(set, |set| ObjectKey::Set(set.id))?;
+            store.sets.check(&set)?;
+            store.sets.replace(set.id, Some(set));
+        }
+        store.derive_sets();
         store.histories = dump.histories.into_iter().map(|Inline(history)| (history.id, history)).collect();
         store.deploys = dump.deploys.into_iter().map(|Inline(deploy)| (deploy.stack.clone(), deploy)).collect();
         store.stacks = dump.stacks.into_iter().map(|Inline(stack)| (stack.name.clone(), stack)).collect();

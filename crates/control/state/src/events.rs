@@ -19,7 +19,7 @@ type Attributes = BTreeMap<String, String>;
 #[must_use]
 pub fn event_of(c: &Change, time: Time) -> Option<Event> {
     match c {
-        Change::Cluster { .. } | Change::Task { .. } | Change::Site { .. } => None,
+        Change::Cluster { .. } | Change::Task { .. } | Change::Site { .. } | Change::Set { .. } => None,
         Change::Service { old, new, .. } if new.iter().chain(old).any(|service| service.is_hidden()) => None,
         // Clients never see the certificates of host names.
         Change::File { old, new, .. } if new.iter().chain(old).any(|file| file.is_managed()) => None,

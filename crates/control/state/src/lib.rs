@@ -25,6 +25,7 @@ mod dump;
 mod events;
 mod index;
 mod lookups;
+mod sets;
 mod stack_events;
 mod stacks;
 mod store;

@@ -72,9 +72,7 @@ pub enum ServiceTag {
     Follower,
     /// Its tasks move to nodes that have fewer of them.
     Rebalanced,
-    /// Its volumes move to another node.
-    Moving,
-    /// It has or needs standbys.
+    /// It requests standbys.
     Standbys,
     /// It has scheduled backups.
     Backups,
@@ -106,8 +104,7 @@ impl ServiceTag {
             spec.mode.is_global().then_some(Self::Global),
             skep_options::follows_jobs(labels).then_some(Self::Follower),
             (skep_options::rebalances(labels) || service.rebalance.is_some()).then_some(Self::Rebalanced),
-            service.volume_move.as_ref().is_some_and(|volumes| !volumes.is_confirmed).then_some(Self::Moving),
-            (skep_options::standby::is_wanted(service) || !service.standbys.is_empty()).then_some(Self::Standbys),
+            skep_options::standby::is_wanted(service).then_some(Self::Standbys),
             service.backup.is_some().then_some(Self::Backups),
             service.scale.is_some().then_some(Self::Scaled),
             labels.contains_key(skep_options::EXPIRES).then_some(Self::Expiring),

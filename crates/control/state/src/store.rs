@@ -20,6 +20,7 @@ use skep_types::{FileId, Ipv4Net, NetworkId, NodeId, ServiceId, TaskId, Time};
 
 use crate::codec::Unknown;
 use crate::index::{AddressOwner, Indexes, NodeReservations};
+use crate::sets::Sets;
 use crate::table::Table;
 use crate::timeline::Timeline;
 use crate::{ObjectKey, ServiceTag};
@@ -40,6 +41,7 @@ pub struct Store {
     pub(crate) alerts: Option<Arc<Alerts>>,
     pub(crate) issuer: Option<Arc<Issuer>>,
     pub(crate) sites: OrdMap<String, Arc<Site>>,
+    pub(crate) sets: Sets,
     pub(crate) timeline: Timeline,
     pub(crate) index: Indexes,
     /// Fields written by a newer release that this release does not know.
@@ -72,6 +74,7 @@ impl Store {
             && self.alerts == other.alerts
             && self.issuer == other.issuer
             && self.sites == other.sites
+            && (self.sets == other.sets || !(self.sets.are_stored || other.sets.are_stored))
             && self.timeline == other.timeline
             && self.unknown == other.unknown
     }
@@ -437,12 +440,7 @@ impl Store {
         self.services_with(ServiceTag::Rebalanced).map(|service| service.id)
     }
 
-    /// Services with a move of volumes that the two nodes have not completed.
-    pub fn moving(&self) -> impl Iterator<Item = &Arc<Service>> {
-        self.services_with(ServiceTag::Moving)
-    }
-
-    /// Services that have or need standbys.
+    /// Services that request standbys.
     pub fn with_standbys(&self) -> impl Iterator<Item = &Arc<Service>> {
         self.services_with(ServiceTag::Standbys)
     }
@@ -554,6 +552,7 @@ impl Store {
             ObjectKey::Task(id) => self.tasks.get(&id).map(|o| o.meta),
             ObjectKey::Network(id) => self.networks.get(&id).map(|o| o.meta),
             ObjectKey::File(id) => self.files.get(&id).map(|o| o.meta),
+            ObjectKey::Set(id) => self.set(id).map(|o| o.meta),
             // Revisions are written once, together with their service.
             ObjectKey::Revision(..) => None,
         };

@@ -121,7 +121,8 @@ impl Store {
             self.timeline.add(Arc::new(RecordedEvent { index, number, failed, event }));
             number += 1;
         }
-        let of = |change| [backup_events(change, transaction.time), self.volume_events(change, transaction.time)].concat();
+        let of =
+            |change| [backup_events(change, transaction.time), self.volume_events(change, changes, transaction.time)].concat();
         let of_volumes: Vec<_> = changes.iter().flat_map(of).map(|(service, event)| (Some(service), event)).collect();
         let keys = changes.iter().flat_map(|change| match change {
             Change::Cluster { old: Some(old), new } => {
@@ -185,6 +186,7 @@ mod tests {
     use skep_types::object::{Node, NodeState, Service};
     use skep_types::restore::Restore;
     use skep_types::spec::{Availability, Role, ServiceMode, ServiceSpec};
+    use skep_types::volume_set::VolumeSet;
     use skep_types::{MoveId, NodeId, TaskId, Time};
 
     use super::*;
@@ -293,11 +295,10 @@ mod tests {
             (3, MoveStep::Done, Some(restore), false),
         ];
         for (id, step, restore, is_confirmed) in states {
-            let state = VolumeMove::new(MoveId(id), vec!["a".into(), "b".into()], 1, (NodeId(1), NodeId(1)), Time(1));
-            let mut service = Service::clone(store.service(ServiceId(7)).unwrap());
-            service.volume_move =
-                Some(Box::new(VolumeMove { step, restore, is_confirmed, error: Some("full".into()), ..state }));
-            write(&mut store, "", vec![Op::PutService(Box::new(service))]);
+            let user = Some((ServiceId(7), 1));
+            let state = VolumeMove::new(MoveId(id), vec!["a".into(), "b".into()], user, (NodeId(1), NodeId(1)), Time(1));
+            let volume_move = Some(VolumeMove { step, restore, is_confirmed, error: Some("full".into()), ..state });
+            write(&mut store, "", vec![Op::PutSet(Box::new(VolumeSet { slot: user, volume_move, ..VolumeSet::default() }))]);
         }
         let expected = [
             "3 service move from=w1 name=s7 to=w1 volumes=a,b",

@@ -14,7 +14,8 @@ use skep_types::object::{Cluster, Network, Node, NodeState, Service, Task, Versi
 use skep_types::site::{Issuer, Site};
 use skep_types::spec::{Protocol, TaskSpec};
 use skep_types::stack::StoredStack;
-use skep_types::{FileId, NetworkId, NodeId, ServiceId, TaskId, Time};
+use skep_types::volume_set::VolumeSet;
+use skep_types::{FileId, NetworkId, NodeId, ServiceId, SetId, TaskId, Time};
 
 use crate::codec::Unknown;
 
@@ -35,6 +36,8 @@ pub enum ObjectKey {
     Revision(ServiceId, u64),
     /// A secret or config.
     File(FileId),
+    /// A set of volumes.
+    Set(SetId),
 }
 
 /// A write operation. The store sets the versions and timestamps inside the objects, and ignores those it is given.
@@ -107,6 +110,10 @@ pub enum Op {
     PutSite(Box<Site>),
     /// Deletes the certificate of a host name.
     DeleteSite(String),
+    /// Writes a set of volumes.
+    PutSet(Box<VolumeSet>),
+    /// Deletes a set of volumes.
+    DeleteSet(SetId),
 }
 
 /// A transaction, stored as one entry of the log.
@@ -201,6 +208,13 @@ pub enum Change {
         old: Option<Arc<Site>>,
         /// The value after the change.
         new: Option<Arc<Site>>,
+    },
+    /// A set of volumes was created, changed or deleted.
+    Set {
+        /// The value before the change.
+        old: Option<Arc<VolumeSet>>,
+        /// The value after the change.
+        new: Option<Arc<VolumeSet>>,
     },
 }
 

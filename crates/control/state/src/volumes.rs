@@ -4,9 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::OrdSet;
+use skep_options::shares_volumes;
+use skep_options::volume::{recorded_names, slot_volumes};
 use skep_types::object::{Cluster, Node, Service, Task, Version};
+use skep_types::spec::ContainerSpec;
 use skep_types::stamp::{MAX_VOLUMES, NodeVolume};
-use skep_types::volume_record::{LostHolder, RecordedBackup, VolumeRecord};
+use skep_types::volume_record::{LostHolder, MAX_SLOT, RecordedBackup, VolumeRecord};
 use skep_types::{NodeId, ServiceId, Time};
 
 use crate::{ObjectKey, Op, Store, Transaction};
@@ -15,7 +18,7 @@ use crate::{ObjectKey, Op, Store, Transaction};
 const MAX_LOST: usize = 500;
 
 /// Returns the ids that an index lists under a name. `bounds` are the lowest and the highest id.
-fn under<'a, T: Ord + Copy>(
+pub(crate) fn under<'a, T: Ord + Copy>(
     index: &'a OrdSet<(String, T)>,
     name: &str,
     bounds: (T, T),
@@ -85,6 +88,54 @@ impl Store {
     pub fn services_near_volume<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Arc<Service>> + use<'a> {
         let ids = under(&self.index.mounts, name, SERVICES).chain(under(&self.index.mounts, "", SERVICES));
         ids.filter_map(|id| self.services.get(&id))
+    }
+
+    /// Returns the volumes of a container in a slot to which records apply. Some may have no record yet.
+    #[must_use]
+    pub fn names_in(&self, service: &Service, container: &ContainerSpec, slot: u64) -> BTreeSet<String> {
+        let mut names = recorded_names(service, container, slot);
+        names.retain(|name| self.volume(name).is_none_or(|record| !record.apart.contains(&service.id)));
+        names
+    }
+
+    /// Like [`Store::names_in`], for the next task of a slot.
+    #[must_use]
+    pub fn volume_names(&self, service: &Service, slot: u64) -> BTreeSet<String> {
+        self.names_in(service, &service.spec.task.container, slot)
+    }
+
+    /// Returns the slot if it has its own files under one of its names, to which no record applies.
+    #[must_use]
+    pub fn own_files(&self, service: &Service, slot: u64) -> Option<(ServiceId, u64)> {
+        (self.volume_names(service, slot) != slot_volumes(service, slot)).then_some((service.id, slot))
+    }
+
+    /// Returns the slots of a service that have or may get a task, those with a task that should be running first.
+    #[must_use]
+    pub fn volume_slots(&self, service: &Service) -> Vec<u64> {
+        let mut seen = BTreeSet::new();
+        let tasks = self.tasks_of_service(service.id).take_while(|task| !task.pinned && task.slot <= MAX_SLOT);
+        let desired = tasks.filter(|task| task.is_desired()).map(|task| task.slot);
+        let next = if service.spec.mode.is_job() { 0..=0 } else { 1..=service.spec.mode.replicas().clamp(1, MAX_SLOT) };
+        desired
+            .chain(next)
+            .chain(service.volume_nodes.iter().map(|(slot, _)| *slot))
+            .filter(|slot| seen.insert(*slot))
+            .collect()
+    }
+
+    /// Returns the slots that mount the recorded files of a volume, except for one service.
+    #[must_use]
+    pub fn volume_users(&self, name: &str, except: Option<ServiceId>) -> Vec<(&Arc<Service>, u64)> {
+        let services: BTreeMap<ServiceId, &Arc<Service>> =
+            self.services_near_volume(name).filter(|service| Some(service.id) != except).map(|s| (s.id, s)).collect();
+        let mut users = Vec::new();
+        for service in services.into_values() {
+            let max = if shares_volumes(&service.spec.labels) { usize::MAX } else { 1 };
+            let slots = self.volume_slots(service).into_iter().filter(|slot| self.volume_names(service, *slot).contains(name));
+            users.extend(slots.take(max).map(|slot| (service, slot)));
+        }
+        users
     }
 }
 

@@ -27,7 +27,7 @@ use skep_engine::leases::duty::{StoredDuty, stored};
 use skep_engine::volumes::{VolumeStore, check_name};
 use skep_engine_api::{SwarmVolumes, TaskImages, VolumeLink};
 use skep_types::moving::PassHeader;
-use skep_types::standby::{StandbyDuty, StandbyOrders, StandbyReport, StandbyVolume};
+use skep_types::standby::{MAX_DUTIES, StandbyDuty, StandbyOrders, StandbyReport, StandbyVolume};
 use skep_types::sync::lock;
 use skep_types::volume_call::{VolumeAnswer, VolumeCall, VolumeRequest};
 use skep_types::{MoveId, NodeId};
@@ -37,9 +37,6 @@ use crate::moving::FreeSpace;
 use keeper::Keeper;
 use primary::Primary;
 
-/// Max standbys in which this host has a part. Each needs memory for the hashes of its blocks, and the kernel runs at most 64 programs
-/// that watch disks.
-const MAX_DUTIES: usize = 60;
 /// Number of ended standbys that are remembered, so that a late order of a former leader does not begin them again.
 const MAX_ENDED: usize = 256;
 /// Max time for the last copies before the daemon ends. The managers then have time to mark a standby as outdated, before systemd kills the

@@ -152,7 +152,7 @@ impl User {
         let is_victim = |task: &&Arc<Task>| VICTIMS.contains(&task.service_name.as_str()) && task.is_desired();
         Others {
             tasks: store.tasks().filter(is_victim).map(|task| task.id).collect(),
-            standbys: store.with_standbys().flat_map(|service| &service.standbys).map(|standby| standby.id).collect(),
+            standbys: store.standbys().map(|(_, standby)| standby.id).collect(),
             volumes: VICTIMS.iter().filter_map(|name| store.volume(name)).map(|r| (r.holder, r.claim.generation)).collect(),
         }
     }

@@ -224,7 +224,7 @@ impl SwarmHost {
         client: &mut Client,
     ) -> Result<Option<String>> {
         self.node.call(ControlRequest::ChangeJob(id, JobChange::Create(Box::new(new.spec.clone())))).await?;
-        self.gather_volumes(id, new).await?;
+        self.gather_volumes(new).await?;
         let create = async {
             let placed = |store: &Store| Job::of(store, store.service(id)?).map(|job| (store.node_name(job.node), job));
             let (hostname, job) = self.until(placed).await?;

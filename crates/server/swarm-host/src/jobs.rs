@@ -10,7 +10,7 @@ use skep_state::Store;
 use skep_types::container::ContainerInfo;
 use skep_types::control::{Code, ControlError, ControlRequest, ControlResponse};
 use skep_types::object::{Service, Task};
-use skep_types::swarm_host::{JobChange, ServiceKind, container_id, job_name};
+use skep_types::swarm_host::{JobChange, container_id, job_name};
 use skep_types::{NodeId, ServiceId};
 
 use crate::channel::{Receiver, Sender};
@@ -42,7 +42,7 @@ impl Job {
     }
 
     pub(crate) fn name(&self) -> &str {
-        if let ServiceKind::Container(name) = self.service.kind() { name } else { "" }
+        self.service.spec.container_name().unwrap_or_default()
     }
 
     pub(crate) fn container(&self) -> String {

@@ -10,6 +10,7 @@ use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 use skep_engine_api::{BackupInfo, BackupTarget, NewVolume, RestoreOrder, Result, VolumeData, Volumes};
 use skep_state::Store;
+use skep_types::NodeId;
 use skep_types::container::{HostConfig, VolumeInfo};
 use skep_types::control::{Code, ControlError, ControlRequest};
 use skep_types::digest::Fnv;
@@ -18,7 +19,6 @@ use skep_types::moving::MoveRequest;
 use skep_types::spec::MountKind;
 use skep_types::standby::StandbyVolume;
 use skep_types::volume::{KeptFiles, is_on_disk};
-use skep_types::{NodeId, ServiceId};
 use tokio::sync::mpsc;
 
 use crate::create::NewJob;
@@ -185,7 +185,7 @@ impl SwarmHost {
     }
 
     /// Moves the volumes of a waiting job to its node.
-    pub(crate) async fn gather_volumes(&self, id: ServiceId, job: &NewJob) -> Result<()> {
+    pub(crate) async fn gather_volumes(&self, job: &NewJob) -> Result<()> {
         let Some((target, _)) = job.node else { return Ok(()) };
         for NewVolume { name, .. } in &job.volumes {
             let is_there = |store: &Store| holder(store, name).is_none_or(|holder| holder == target);
@@ -197,11 +197,12 @@ impl SwarmHost {
             // The leader may have begun the same move because of the job's constraint, so only the result counts.
             let refusal = self.node.call(ControlRequest::MoveVolume(begin)).await.err().map(|error| error.message);
             self.current_store().await?;
-            let ended = self.until(|store| match store.service(id).and_then(|job| job.volume_move.as_deref()) {
-                _ if is_there(store) => Some(Ok(())),
-                Some(state) if !state.step.is_final() && state.volumes.contains(name) => None,
-                state => Some(Err(refusal.clone().or_else(|| state?.error.clone()).unwrap_or_default())),
-            });
+            let ended =
+                self.until(|store| match store.latest_move(name).map(|(_, state)| state).filter(|state| state.to == target) {
+                    _ if is_there(store) => Some(Ok(())),
+                    Some(state) if !state.step.is_final() => None,
+                    state => Some(Err(refusal.clone().or_else(|| state?.error.clone()).unwrap_or_default())),
+                });
             let failed =
                 |why| ControlError::new(Code::Conflict, format!("move the volume {name} to the container's node: {why}"));
             ended.await?.map_err(failed)?;

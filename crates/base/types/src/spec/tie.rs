@@ -20,6 +20,12 @@ impl Placement {
         self.constraints.iter().find_map(|constraint| constraint.strip_prefix(TIE)?.parse().ok())
     }
 
+    /// Returns the constraint that permits a single node.
+    #[must_use]
+    pub fn pin(&self) -> Option<&String> {
+        self.constraints.iter().find(|constraint| Self::names_node(constraint))
+    }
+
     /// True if a constraint permits a single node, in any spelling.
     #[must_use]
     pub fn names_node(constraint: &str) -> bool {

@@ -8,7 +8,7 @@ use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::object::{Node, Service};
 use skep_types::spec::{EndpointMode, PortConfig, Resources, ServiceMode, ServiceSpec};
-use skep_types::swarm_host::{JobChange, OWNER_LABEL, ServiceKind, container_id, job_name};
+use skep_types::swarm_host::{JobChange, OWNER_LABEL, container_id, job_name};
 use skep_types::volume::on_node;
 use skep_types::volume_names::VolumeNames;
 use skep_types::{ServiceId, Time, names};
@@ -150,10 +150,9 @@ fn reserve(store: &Store, mut job: Service, resources: &Resources) -> Result<Vec
 
 /// Names the container of a hidden job in errors.
 pub(super) fn describe(job: &Service) -> String {
-    match job.kind() {
-        ServiceKind::Service => format!("the service {}", job.spec.name),
-        ServiceKind::Container(name) => format!("the container {name} of the swarm socket"),
-        ServiceKind::Carrier => "a move to another node".to_owned(),
+    match job.spec.container_name() {
+        None => format!("the service {}", job.spec.name),
+        Some(name) => format!("the container {name} of the swarm socket"),
     }
 }
 
@@ -168,8 +167,7 @@ pub(super) fn check_apart(store: &Store, spec: &ServiceSpec, id: Option<ServiceI
     }
     for name in on_node(&spec.task.container) {
         if let Some(job) = store.services_near_volume(name).find(|user| user.is_hidden()) {
-            let next = if job.is_carrier() { "wait for its end" } else { "use another name, or remove the container" };
-            return refuse(format!("volume {name} is in use by {}: {next}", describe(job)));
+            return refuse(format!("volume {name} is in use by {}: use another name, or remove the container", describe(job)));
         }
     }
     match newly_mounted(store, spec, id) {

@@ -6,15 +6,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skep_plan::constraint::{fits_all, repinned};
-use skep_plan::moving::{Verdict, carrier, change, in_progress, moved_users, slot_volumes};
-use skep_plan::volume::{User, first_disputed, has_files, names, tied, users};
-use skep_state::{ObjectKey, Op, Store, Transaction};
+use skep_plan::moving::{Verdict, blocking, change, moved_users, service, slot_volumes};
+use skep_plan::protection::has_previous_manager;
+use skep_plan::volume::{User, first_disputed, has_files, is_missing, names, tied};
+use skep_state::{Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::moving::{FoundVolume, MoveRequest, MoveStep, MoveView, VolumeAction, VolumeMove, VolumeOrder, VolumeReport};
 use skep_types::object::{Node, NodeState, Service, SlotKey, Task, TaskState};
 use skep_types::reason::Reason;
 use skep_types::spec::MountKind;
 use skep_types::volume::on_node;
+use skep_types::volume_set::VolumeSet;
 use skep_types::{MoveId, NodeId, ServiceId, Time};
 use tokio::time::Instant;
 
@@ -28,13 +30,13 @@ use crate::shared::Shared;
 const CONFIRMATION: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(50);
 
-/// Waits until the nodes have confirmed the end of the previous moves of some services and of a volume, because the next move or restore
-/// replaces the orders to clean up. Nodes that are down cannot confirm it.
-pub(super) async fn await_previous(shared: &Shared, services: &[ServiceId], volume: &str) {
+/// Waits until the nodes have confirmed the end of the previous moves of some volumes, because the next move or restore replaces the orders
+/// to clean up. Nodes that are down cannot confirm it.
+pub(super) async fn await_previous(shared: &Shared, volumes: &[String]) {
     let is_ending = |store: &Store| {
-        let own = services.iter().filter_map(|id| store.service(*id)?.volume_move.as_deref());
-        let last = latest(store, volume).ok().map(|(_, state)| state);
-        own.chain(last).any(|state| state.step.is_final() && !state.is_confirmed)
+        store.moves().any(|(set, state)| {
+            state.step.is_final() && set.volumes.iter().chain(&state.volumes).any(|name| volumes.contains(name))
+        })
     };
     let until = Instant::now() + CONFIRMATION;
     while is_ending(&shared.store()) && Instant::now() < until {
@@ -56,31 +58,25 @@ pub(super) async fn answer(shared: &Shared, request: MoveRequest) -> Result<Cont
         MoveRequest::Get { volume } => volume,
     };
     let store = shared.store();
-    let (service, state) = latest(&store, &volume)?;
-    let service_name = if service.is_carrier() { String::new() } else { service.spec.name.clone() };
-    let sent = shared.moves.sent(state.id);
-    let is_idle = service.spec.mode.is_job() || service.spec.mode.is_stopped();
+    let (_, state) = latest(&store, &volume)?;
+    let service = service(&store, state);
     Ok(ControlResponse::VolumeMove(Box::new(MoveView {
         state: state.clone(),
-        service: service.id,
-        service_name,
-        sent,
-        is_idle,
+        service: state.service.unwrap_or_default(),
+        service_name: service.map(|service| service.spec.name.clone()).unwrap_or_default(),
+        sent: shared.moves.sent(state.id),
+        is_idle: service.is_none_or(|service| service.spec.mode.is_job() || service.spec.mode.is_stopped()),
     })))
 }
 
-/// Finds the latest move of a volume.
-fn latest<'a>(store: &'a Store, volume: &str) -> Result<(&'a Arc<Service>, &'a VolumeMove), ControlError> {
-    let moves = store.services().filter_map(|service| Some((service, service.volume_move.as_deref()?)));
-    let found = moves.filter(|(_, state)| state.volumes.iter().any(|name| name == volume));
-    let found = found.max_by_key(|(_, state)| (!state.step.is_final(), state.since));
-    found.ok_or_else(|| rpc(Code::NotFound, format!("the volume {volume} has not moved")))
+fn latest<'a>(store: &'a Store, volume: &str) -> Result<(&'a Arc<VolumeSet>, &'a VolumeMove), ControlError> {
+    store.latest_move(volume).ok_or_else(|| rpc(Code::NotFound, format!("the volume {volume} has not moved")))
 }
 
 async fn cancel(shared: &Shared, volume: &str) -> Result<(), ControlError> {
     shared
         .decide(|store| -> Result<_, DecisionError> {
-            let (service, state) = latest(store, volume)?;
+            let (set, state) = latest(store, volume)?;
             let to = name(store, state.to);
             if state.step >= MoveStep::Switched {
                 let text = match state.step {
@@ -93,7 +89,7 @@ async fn cancel(shared: &Shared, volume: &str) -> Result<(), ControlError> {
                 return Err(rpc(Code::FailedPrecondition, text).into());
             }
             let now = shared.clock.now();
-            let cancelled = change(store, service, state, Verdict::Cancel("a user cancelled it".to_owned()), now);
+            let cancelled = change(store, set, Verdict::Cancel("a user cancelled it".to_owned()), now);
             Ok((cancelled.unwrap_or_else(|| Transaction::new(now, vec![], vec![])), ()))
         })
         .await?;
@@ -133,7 +129,7 @@ pub(crate) async fn follow_constraints(shared: &Shared, volume: &str, to: NodeId
             is_confirmed: true,
             ..started(MoveId(shared.clock.new_id()), &found, to, (None, 0), changes, now)
         };
-        Ok((with_move(&found.service, state, now), ()))
+        Ok((skep_plan::moving::begin(store, state, now), ()))
     });
     if let Err(error) = stored.await {
         tracing::debug!(
@@ -144,29 +140,18 @@ pub(crate) async fn follow_constraints(shared: &Shared, volume: &str, to: NodeId
     }
 }
 
-/// Returns the transaction that stores a move or a restore with a service.
-pub(super) fn with_move(service: &Service, state: VolumeMove, now: Time) -> Transaction {
-    let reads = vec![(ObjectKey::Service(service.id), service.meta.version)];
-    let service = Service { volume_move: Some(Box::new(state)), ..service.clone() };
-    Transaction::new(now, reads, vec![Op::PutService(Box::new(service))])
-}
-
 async fn begin(shared: &Shared, volume: &str, (from, to): (&str, &str), changes: Changes) -> Result<(), ControlError> {
     let store = shared.store();
     let target = lookup::node(&store, to)?;
     let source = if from.is_empty() { None } else { Some(lookup::node(&store, from)?.id) };
-    let spare = carrier::new(ServiceId(shared.clock.new_id()), volume, shared.clock.now());
-    let found = find(&with_user(&store, volume, &spare)?, volume, source, &target, changes.repin)?;
+    let found = find(&store, volume, source, &target, changes.repin)?;
     let source = Arc::clone(store.node(found.from).ok_or_else(|| invalid("the node of the task was removed"))?);
     if source.state != NodeState::Ready {
         let (name, state) = (&source.description.hostname, source.state.as_str());
-        let next = match found.service.is_carrier() {
-            true => "wait for it, or restore a backup".to_owned(),
-            false => format!("skep why {} names the next step", found.service.spec.name),
-        };
+        let next = found.next_step();
         return Err(refused(format!("{name} has the files of {volume} and is {state}: {next}")));
     }
-    await_previous(shared, &[found.service.id], volume).await;
+    await_previous(shared, &found.volumes).await;
     // Not in `find`, which must succeed to store the reason for the refusal of an automatic move.
     if let Some(lack) = skep_plan::lack_of_room(&shared.store(), &found.users, &target) {
         return Err(refused(format!("{lack}: make room there, or choose another node")));
@@ -181,29 +166,14 @@ async fn begin(shared: &Shared, volume: &str, (from, to): (&str, &str), changes:
     shared
         .decide(|store| -> Result<_, DecisionError> {
             // The task may have changed meanwhile.
-            let found = find(&with_user(store, volume, &spare)?, volume, Some(source.id), &target, changes.repin)?;
+            let found = find(store, volume, Some(source.id), &target, changes.repin)?;
             let now = shared.clock.now();
-            let mut begun = with_move(&found.service, started(id, &found, target.id, (size, there.free), changes, now), now);
-            if found.service.id == spare.id {
-                begun.reads = vec![(ObjectKey::Node(source.id), store.version(ObjectKey::Node(source.id)))];
-                begun.ops.insert(0, carrier::revision(&spare));
-            }
-            Ok((begun, ()))
+            let state = started(id, &found, target.id, (size, there.free), changes, now);
+            Ok((skep_plan::moving::begin(store, state, now), ()))
         })
         .await?;
     shared.moves.wake();
     Ok(())
-}
-
-/// Returns tables in which a recorded volume has a user. If it has none, that is `spare`.
-fn with_user(store: &Store, volume: &str, spare: &Service) -> Result<Store, ControlError> {
-    let mut staged = store.clone();
-    if store.volume(volume).is_some() && users(store, volume).is_empty() && !is_mounted(store, volume) {
-        for op in [carrier::revision(spare), Op::PutService(Box::new(spare.clone()))] {
-            staged.stage(&op, spare.meta.created_at).map_err(|error| rpc(Code::Internal, error.to_string()))?;
-        }
-    }
-    Ok(staged)
 }
 
 /// True if a task that should be running mounts a volume of this name, with or without its record.
@@ -213,7 +183,7 @@ fn is_mounted(store: &Store, volume: &str) -> bool {
 }
 
 fn started(id: MoveId, found: &Found, to: NodeId, (size, free): (Option<u64>, u64), changes: Changes, now: Time) -> VolumeMove {
-    let state = VolumeMove::new(id, found.volumes.clone(), found.slot, (found.from, to), now);
+    let state = VolumeMove::new(id, found.volumes.clone(), found.first.as_ref().map(slot_of), (found.from, to), now);
     VolumeMove { size, free, repin: changes.repin, is_automatic: changes.is_automatic, ..state }
 }
 
@@ -223,14 +193,25 @@ fn name(store: &Store, node: NodeId) -> String {
 
 /// Volumes that can move together.
 struct Found {
-    /// The service that stores the move, and its slot.
-    service: Arc<Service>,
-    slot: u64,
+    /// The slot whose task the move awaits. `None` if no service mounts the volumes.
+    first: Option<User>,
     from: NodeId,
     volumes: Vec<String>,
     users: Vec<User>,
     /// The containers of the tasks that use them, which the move stops.
     containers: BTreeSet<String>,
+}
+
+impl Found {
+    /// Returns the advice if the source cannot send the files.
+    fn next_step(&self) -> String {
+        let why = |user: &User| format!("skep why {} names the next step", user.service.spec.name);
+        self.first.as_ref().map_or_else(|| "wait for it, or restore a backup".to_owned(), why)
+    }
+}
+
+fn slot_of(user: &User) -> (ServiceId, u64) {
+    (user.service.id, user.slot)
 }
 
 /// Finds a volume with everything that is tied to it, and checks that all of its users can run on the target.
@@ -241,17 +222,19 @@ fn find(store: &Store, volume: &str, from: Option<NodeId>, target: &Node, repin:
     // The other volumes of the users may be on another node.
     let mounts = |user: &&User| names(store, &user.service, user.slot).contains(volume);
     let first = ties.users.iter().filter(mounts).min_by_key(|user| (user.service.spec.mode.is_job(), !runs(user)));
-    let (first, from) = match first.cloned().zip(holder) {
-        Some(found) => found,
-        None => running(store, volume, from)?,
+    let (first, from) = match (first, holder) {
+        (Some(first), Some(holder)) => (Some(first.clone()), holder),
+        (None, Some(holder)) if !is_mounted(store, volume) => (None, holder),
+        _ => running(store, volume, from).map(|(first, from)| (Some(first), from))?,
     };
-    let ties = tied(store, names(store, &first.service, first.slot));
-    let mut volumes = ties.held_by(store, from);
-    if runs(&first) {
-        // A running task also has the volumes without a record on its node.
-        volumes.extend(slot_volumes(&first.service, first.slot));
-    }
-    let users = moved_users(store, &first.service, first.slot);
+    let mut volumes = match &first {
+        Some(first) => tied(store, names(store, &first.service, first.slot)).held_by(store, from),
+        None => left_together(store, volume, from),
+    };
+    // A running task also has the volumes without a record on its node.
+    volumes.extend(first.iter().filter(|first| runs(first)).flat_map(|first| slot_volumes(&first.service, first.slot)));
+    let volumes = Vec::from_iter(volumes);
+    let users = first.as_ref().map(|first| moved_users(store, &first.service, first.slot)).unwrap_or_default();
     let host = &target.description.hostname;
     if from == target.id {
         return Err(refused(format!("{volume} is on {host} already")));
@@ -261,8 +244,10 @@ fn find(store: &Store, volume: &str, from: Option<NodeId>, target: &Node, repin:
             "another node may have newer files of {name}: choose them first, with skep volume use {name} NODE"
         )));
     }
-    let own = first.service.volume_move.as_deref().filter(|state| state.step < MoveStep::Switched);
-    if let Some(state) = own.or_else(|| volumes.iter().find_map(|name| Some(in_progress(store, name)?.1))) {
+    if first.is_none() && has_previous_manager(store) {
+        return Err(refused(format!("no service uses {volume}, so it can move only after the upgrade of all managers")));
+    }
+    if let Some(state) = blocking(store, first.as_ref().map(slot_of), &volumes) {
         let to = name(store, state.to);
         let volume = state.volumes.first().map_or(volume, String::as_str);
         return Err(refused(format!("{volume} is moving to {to}: wait, or use skep volume move --cancel {volume}")));
@@ -283,7 +268,17 @@ fn find(store: &Store, volume: &str, from: Option<NodeId>, target: &Node, repin:
     // The service of these may have been removed a moment ago.
     let is_ending = |task: &&Arc<Task>| !task.is_desired() && task.claims().iter().any(|claim| volumes.contains(&claim.name));
     let containers = tasks.chain(store.tasks_of_node(from).filter(is_ending)).map(|task| task.container_name()).collect();
-    Ok(Found { service: first.service, slot: first.slot, from, volumes: volumes.into_iter().collect(), users, containers })
+    Ok(Found { first, from, volumes, users, containers })
+}
+
+/// Returns a volume without users, and the others of its set that have none. The next deploy would find them apart.
+fn left_together(store: &Store, volume: &str, holder: NodeId) -> BTreeSet<String> {
+    let is_left = |name: &&String| {
+        store.volume(name).is_some_and(|record| record.holder == holder && !is_missing(store, record))
+            && store.volume_users(name, None).is_empty()
+    };
+    let others = store.set_of(volume).into_iter().flat_map(|set| &set.volumes).filter(is_left);
+    others.cloned().chain([volume.to_owned()]).collect()
 }
 
 /// Finds the running task that has its own files under the name of a volume, and its node.
@@ -400,11 +395,7 @@ fn check(
     };
     let mut sum = Some(0u64);
     for name in &found.volumes {
-        let service = &found.service.spec.name;
-        let missing = || {
-            refused(format!("{from} has no volume {name}: skep why {service} names the next step"))
-                .because(Reason::VolumeMissing)
-        };
+        let missing = || refused(format!("{from} has no volume {name}: {}", found.next_step())).because(Reason::VolumeMissing);
         let volume = get(here, name).ok_or_else(missing)?;
         if !volume.is_plain {
             let text = format!("the options of {name} place its files elsewhere on {from}: copy them, then use a constraint");

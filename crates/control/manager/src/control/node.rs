@@ -3,6 +3,7 @@
 
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
+use skep_types::migrations::PREVIOUS;
 use skep_types::object::{Node, NodeDescription, NodeState, Version};
 use skep_types::spec::{NodeSpec, Role};
 use skep_types::{NodeId, Time};
@@ -29,6 +30,15 @@ fn may_lose_vote(shared: &Shared, store: &Store, node: NodeId) -> Result<(), Con
     Ok(())
 }
 
+/// Refuses a further manager with the previous release, unless that can still read the log.
+pub(crate) fn check_old_manager(store: &Store, name: &str) -> Result<(), ControlError> {
+    if !store.has_stored_sets() {
+        return Ok(());
+    }
+    let text = format!("{name} runs {}, which cannot read the state of the managers: upgrade it first", PREVIOUS.version);
+    Err(rpc(Code::FailedPrecondition, text))
+}
+
 pub(crate) async fn update(
     shared: &Shared,
     target: &str,
@@ -50,6 +60,9 @@ pub(crate) async fn update(
                      `skep swarm renew --advertise-addr ADDRESS` on it first"
                 );
                 return Err(rpc(Code::FailedPrecondition, text).into());
+            }
+            if old.spec.role == Role::Worker && spec.role == Role::Manager && old.description.form == PREVIOUS.objects {
+                check_old_manager(store, old.name())?;
             }
             let mut n = (*old).clone();
             n.spec = spec.clone();

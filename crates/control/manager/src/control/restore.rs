@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use skep_plan::backups;
-use skep_plan::moving::{in_progress, restore};
+use skep_plan::moving::{self, blocking, in_progress, restore};
 use skep_plan::volume::{Ties, User, tied, users};
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
-use skep_types::moving::{MoveStep, OrderState, VolumeAction, VolumeMove, VolumeReport};
+use skep_types::moving::{OrderState, VolumeAction, VolumeMove, VolumeReport};
 use skep_types::object::{Node, NodeState, Service};
 use skep_types::reason::Reason;
 use skep_types::restore::{BackupAnswer, BackupGoal, BackupRequest, Restore, RestoreSource};
@@ -17,7 +17,7 @@ use skep_types::stored_backup::{Reading, StoredBackup};
 use skep_types::{MoveId, NodeId, ServiceId, Time};
 
 use super::lookup;
-use super::moving::{await_previous, with_move};
+use super::moving::await_previous;
 use super::service::DecisionError;
 use crate::error::{invalid, refused, rpc};
 use crate::restore::{Download, Orders};
@@ -147,12 +147,13 @@ impl Job {
     fn check(&self, store: &Store, request: &BackupRequest) -> Result<NodeId, ControlError> {
         let (volume, to) = (&request.volume, self.node.id);
         let from = self.holder.ok_or_else(|| refused(format!("no service uses {volume} any more: run the command again")))?;
-        if let Some((_, state)) = self.volumes.iter().find_map(|name| in_progress(store, name)) {
+        if let Some(state) = self.volumes.iter().find_map(|name| in_progress(store, name)) {
             let (what, host) =
                 (if state.restore.is_some() { "being restored on" } else { "moving to" }, store.node_name(state.to));
             return Err(refused(format!("{volume} is {what} {host}: wait, or use skep volume move --cancel {volume}")));
         }
-        let mut moves = self.ties.users.iter().filter_map(|user| user.service.volume_move.as_deref());
+        let is_tied = |state: &&VolumeMove| state.volumes.iter().any(|name| self.ties.volumes.contains(name));
+        let mut moves = store.moves().map(|(_, state)| state).filter(is_tied);
         if moves.any(|state| restore::is_rolling_back(store, state) && state.to == to) {
             return Err(refused(format!("the previous restore of {volume} is still being rolled back: try again")));
         }
@@ -325,10 +326,9 @@ async fn read(
     Ok(report)
 }
 
-/// Stores a restore with a service that uses the volume.
+/// Stores a restore with the set of its volumes.
 async fn begin(shared: &Shared, request: &BackupRequest, backups: &[StoredBackup]) -> Result<MoveId, ControlError> {
-    let services: Vec<ServiceId> = users(&shared.store(), &request.volume).iter().map(|user| user.service.id).collect();
-    await_previous(shared, &services, &request.volume).await;
+    await_previous(shared, &Vec::from_iter(backups.iter().map(|backup| backup.volume.clone()))).await;
     let id = MoveId(shared.clock.new_id());
     let decide =
         |store: &Store| -> Result<_, DecisionError> { Ok((started(store, request, backups, id, shared.clock.now())?, ())) };
@@ -354,11 +354,11 @@ fn started(
     let user = users(store, &request.volume).into_iter().min_by_key(|user| user.service.spec.mode.is_job());
     let user = user.ok_or_else(|| refused(format!("no service uses {}", request.volume)))?;
     let name = &user.service.spec.name;
-    if user.service.volume_move.as_ref().is_some_and(|state| state.step < MoveStep::Switched) {
+    if blocking(store, Some((user.service.id, user.slot)), &volumes).is_some() {
         return Err(refused(format!("other volumes of {name} are moving or being restored: wait for that")));
     }
     let restore = Restore { source: Some(job.source), backups: backups.to_vec(), may_be_installed: false };
-    let state = restore::begin(id, user.slot, (from, job.node.id), restore, now);
+    let state = restore::begin(id, (user.service.id, user.slot), (from, job.node.id), restore, now);
     let state = VolumeMove { repin: request.repin && from != job.node.id, ..state };
-    Ok(with_move(&user.service, state, now))
+    Ok(moving::begin(store, state, now))
 }

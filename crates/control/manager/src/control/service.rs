@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use skep_options::{ServiceOptions, hosts};
-use skep_plan::heirs::Heirs;
 use skep_plan::{allocate, endpoints_compatible, next_revision, protection};
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
@@ -270,9 +269,7 @@ pub(crate) async fn remove(shared: &Shared, target: &str) -> Result<ControlRespo
             let ops = delete(store, &old, now);
             // Clients remove the services of a stack concurrently. One of the requests must see that it is the last, and delete the history.
             let sibling = history::sibling(store, &old).map(|other| (ObjectKey::Service(other.id), other.meta.version));
-            let mut transaction = Transaction::new(now, sibling.into_iter().collect(), ops);
-            Heirs::of_removed(store, &old).add_to(&mut transaction);
-            Ok((transaction, ()))
+            Ok((Transaction::new(now, sibling.into_iter().collect(), ops), ()))
         })
         .await?;
     Ok(ControlResponse::Done)

@@ -14,7 +14,8 @@ use skep_types::object::{Node, NodeState, Service, Task, VolumeHome};
 use skep_types::reason::Reason;
 use skep_types::stamp::MAX_VOLUMES;
 use skep_types::volume_record::VolumeRecord;
-use skep_types::{NodeId, Time};
+use skep_types::volume_set::VolumeSet;
+use skep_types::{NodeId, ServiceId, Time};
 
 use super::lookup;
 use super::service::DecisionError;
@@ -39,7 +40,7 @@ fn chosen(store: &Store, volume: &str, node: &Node, empty: bool, now: Time) -> R
     let is_mounted = || store.tasks_near_volume(volume).any(|task| mounts(store, task, volume));
     if ties.users.is_empty() && (is_mounted() || (store.volume(volume).is_none() && !may_have(node, volume))) {
         let (task, service) = movable(store, volume, node)?;
-        return Ok(moved(&task, &service, node.id, now));
+        return Ok(moved(store, &task, &service, node.id, now));
     }
     let names = check_choice(store, &ties, volume, node, empty)?;
     let mut transaction = Transaction::new(now, Vec::new(), Vec::new());
@@ -51,19 +52,15 @@ fn chosen(store: &Store, volume: &str, node: &Node, empty: bool, now: Time) -> R
         }
     }
     changes.add_to(&mut transaction);
-    let (mut services, names) = (BTreeSet::new(), names.into_iter().cloned().collect::<Vec<_>>());
     for user in &ties.users {
+        transaction.reads.push((ObjectKey::Service(user.service.id), user.service.meta.version));
         for task in user.tasks(store) {
             transaction.reads.push((ObjectKey::Task(task.id), task.meta.version));
             transaction.ops.push(Op::PutTask(Box::new(with_home(task, node.id, now))));
         }
-        if services.insert(user.service.id) {
-            transaction.reads.push((ObjectKey::Service(user.service.id), user.service.meta.version));
-            let mut next = without_move(&user.service, &ties.volumes, now).unwrap_or_else(|| Service::clone(&user.service));
-            standby::end(&mut next, &names);
-            transaction.ops.extend((next != *user.service).then(|| Op::PutService(next.into())));
-        }
     }
+    end_moves(store, None, &ties.volumes, &mut transaction);
+    standby::end(store, names, &mut transaction);
     Ok(transaction)
 }
 
@@ -123,22 +120,23 @@ fn with_home(task: &Task, node: NodeId, now: Time) -> Task {
     Task { home: Some(Box::new(VolumeHome { is_chosen: true, ..VolumeHome::new(node, now) })), ..task.clone() }
 }
 
-/// Ends a move of these volumes that has switched, so that its source keeps its files. `None` if there is none.
-fn without_move(service: &Service, volumes: &BTreeSet<String>, now: Time) -> Option<Service> {
-    let mut service = service.clone();
-    let concerns = |state: &VolumeMove| !state.step.is_final() && state.volumes.iter().any(|name| volumes.contains(name));
-    let state = service.volume_move.as_deref_mut().filter(|state| concerns(state))?;
-    (state.step, state.since) = (MoveStep::Cancelled, now);
-    state.error = Some("a user chose other files".to_owned());
-    Some(service)
+/// Ends the moves of these volumes that have switched, so that their sources keep their files. `slot` is that of their sets.
+fn end_moves(store: &Store, slot: Option<(ServiceId, u64)>, volumes: &BTreeSet<String>, transaction: &mut Transaction) {
+    for (set, state) in store.moves().filter(|(set, _)| set.slot == slot) {
+        if !state.step.is_final() && state.volumes.iter().any(|name| volumes.contains(name)) {
+            let error = Some("a user chose other files".to_owned());
+            let ended = VolumeMove { step: MoveStep::Cancelled, since: transaction.time, error, ..state.clone() };
+            transaction.put_set(VolumeSet { volume_move: Some(ended), ..VolumeSet::clone(set) });
+        }
+    }
 }
 
 /// Returns the transaction after which the planner replaces a task on another node. Its volumes have no records.
-fn moved(task: &Task, service: &Service, node: NodeId, now: Time) -> Transaction {
-    let next = without_move(service, &slot_volumes(service, task.slot), now);
-    let next = next.unwrap_or_else(|| service.clone());
+fn moved(store: &Store, task: &Task, service: &Service, node: NodeId, now: Time) -> Transaction {
     let reads = vec![(ObjectKey::Task(task.id), task.meta.version), (ObjectKey::Service(service.id), service.meta.version)];
-    Transaction::new(now, reads, vec![Op::PutTask(Box::new(with_home(task, node, now))), Op::PutService(Box::new(next))])
+    let mut transaction = Transaction::new(now, reads, vec![Op::PutTask(Box::new(with_home(task, node, now)))]);
+    end_moves(store, store.own_files(service, task.slot), &slot_volumes(service, task.slot), &mut transaction);
+    transaction
 }
 
 /// True if a task of a replicated service should be running with a volume.
@@ -169,7 +167,8 @@ fn movable(store: &Store, volume: &str, node: &Node) -> Result<(Arc<Task>, Arc<S
     if !node.accepts_tasks() {
         return refuse(format!("{hostname} accepts no tasks: it must be ready and active"));
     }
-    if let Some(state) = service.volume_move.as_ref().filter(|state| !state.step.is_final())
+    let is_own = |state: &&VolumeMove| (state.service, state.slot) == (Some(service.id), task.slot) && !state.step.is_final();
+    if let Some(state) = store.moves().map(|(_, state)| state).find(is_own)
         && (state.step, state.from) != (MoveStep::Switched, node.id)
     {
         let text =
@@ -190,10 +189,10 @@ fn movable(store: &Store, volume: &str, node: &Node) -> Result<(Arc<Task>, Arc<S
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use skep_types::TaskId;
     use skep_types::object::TaskState;
     use skep_types::spec::ServiceSpec;
     use skep_types::spec::{Availability, Mount, Role, TaskSpec};
-    use skep_types::{ServiceId, TaskId};
 
     use super::*;
 

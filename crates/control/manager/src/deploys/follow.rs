@@ -91,8 +91,8 @@ fn concerns(update: &TableUpdate, deploy: &Deploy) -> bool {
     transactions.iter().flat_map(|changes| changes.iter()).any(|change| match change {
         Change::Service { old, new, .. } => old.iter().chain(new).any(|service| names.contains(&*service.spec.name)),
         Change::Task { old, new, .. } => old.iter().chain(new).any(|task| names.contains(&*task.service_name)),
-        // Global services wait for each node.
-        Change::Node { .. } => true,
+        // Global services wait for each node, and any service for a move.
+        Change::Node { .. } | Change::Set { .. } => true,
         Change::Cluster { .. } | Change::Network { .. } | Change::File { .. } | Change::Site { .. } => false,
     })
 }

@@ -1,7 +1,6 @@
 //! Collects the changes of a deploy's services for one transaction.
 
 use skep_plan::deploy::{ServiceWrite, ServiceWriter};
-use skep_plan::heirs::Heirs;
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError};
 use skep_types::{ServiceId, Time};
@@ -43,12 +42,7 @@ impl<'a> Batch<'a> {
             (ServiceWrite::Create(spec), _) => add_service(store, zones, ServiceId(self.shared.clock.new_id()), spec, now)?,
             (ServiceWrite::Update(spec), Some(old)) => replace_spec(store, zones, old, spec, false, now)?,
             (ServiceWrite::RollBack(spec), Some(old)) => replace_spec(store, zones, old, spec, true, now)?,
-            (ServiceWrite::Remove(_), Some(old)) => {
-                let mut removal = Transaction::new(now, Vec::new(), delete_service(store, old, now));
-                Heirs::of_removed(store, old).add_to(&mut removal);
-                reads.extend(removal.reads);
-                removal.ops
-            }
+            (ServiceWrite::Remove(_), Some(old)) => delete_service(store, old, now),
             (ServiceWrite::Remove(_), None) => Vec::new(),
             (_, None) => return Err(rpc(Code::NotFound, format!("service {name} not found"))),
         };

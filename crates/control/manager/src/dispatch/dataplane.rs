@@ -101,6 +101,7 @@ pub(crate) fn affected(c: &Change) -> bool {
         Change::Network { .. } | Change::Cluster { .. } => true,
         // Routes refer to files by name.
         Change::File { old, new, .. } => old.is_none() || new.is_none(),
+        Change::Set { .. } => false,
         Change::Site { old, new } => entry::affected(old.as_deref(), new.as_deref()),
     }
 }

@@ -144,7 +144,7 @@ impl Views {
                 Change::Service { id, .. } => _ = touched.services.insert(*id),
                 Change::Node { id, .. } => _ = touched.nodes.insert(*id),
                 Change::Network { id, .. } => _ = touched.networks.insert(*id),
-                Change::Cluster { .. } | Change::File { .. } | Change::Site { .. } => {}
+                Change::Cluster { .. } | Change::File { .. } | Change::Site { .. } | Change::Set { .. } => {}
             }
         }
         if !is_affected {

@@ -167,11 +167,13 @@ fn target_of_a_volume_may_read_the_image_of_its_task() {
     let revision =
         Op::PutRevision { service: service.id, revision: service.revision, spec: Arc::new(service.spec.task.clone()) };
     for (index, step, may_read) in [(2, MoveStep::Copying, true), (3, MoveStep::Cancelled, false)] {
-        let state = VolumeMove { step, ..VolumeMove::new(MoveId(1), vec!["data".to_owned()], 1, (BUILDER, WORKER), Time(1)) };
-        let moving = Service { volume_move: Some(Box::new(state)), ..service.clone() };
-        store
-            .apply(index, &Transaction::new(Time(1), vec![], vec![revision.clone(), Op::PutService(Box::new(moving))]))
-            .unwrap();
+        let state = VolumeMove {
+            step,
+            ..VolumeMove::new(MoveId(1), vec!["data".to_owned()], Some((service.id, 1)), (BUILDER, WORKER), Time(1))
+        };
+        let mut begun = moving::begin(&store, state, Time(1));
+        begun.ops.extend([revision.clone(), Op::PutService(Box::new(service.clone()))]);
+        store.apply(index, &begun).unwrap();
         assert_eq!(needs(&store, WORKER, "one"), may_read, "{step:?}");
         assert!(!needs(&store, WORKER, "two"));
     }

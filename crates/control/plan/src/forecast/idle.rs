@@ -40,7 +40,7 @@ fn of_ties(store: &Store, ties: &Ties, drained: &Node, planned: &mut BTreeMap<No
     }
     let move_to = target(store, ties, drained, planned).inspect(|node| *planned.entry(*node).or_default() += open.len());
     let is_taken_over = |name: &String| {
-        standby::of_volume(store, name).is_some_and(|(_, standby)| standby::takes_over_from(store, standby, drained))
+        standby::of_volume(store, name).is_some_and(|standby| standby::takes_over_from(store, standby, drained))
     };
     let effect = |user: &User| {
         let volumes = &names(user) & &open;

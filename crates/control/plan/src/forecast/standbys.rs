@@ -8,8 +8,9 @@ use skep_types::forecast::{ForecastOutcome, TaskForecast};
 use skep_types::object::{Node, NodeState, Service};
 use skep_types::standby::{Standby, StandbyStep};
 
+use crate::sets::Users;
 use crate::standby;
-use crate::volume::{self, is_returning};
+use crate::volume::{self, User, is_returning};
 
 /// Returns the standbys of the volumes on a node, and those that are missing. `drained` is the node as it would be after the change.
 #[must_use]
@@ -30,16 +31,16 @@ pub fn standbys_of(store: &Store, drained: &Node) -> Vec<TaskForecast> {
     };
     let mut rows = Vec::new();
     let mut copied = BTreeSet::new();
-    for service in store.with_standbys() {
-        for standby in service.standbys.iter().filter(|standby| standby.primary == drained.id && !standby.is_manual) {
-            let obstacle = obstacle(store, service, standby, drained);
-            let outcome = ForecastOutcome::Standby { node: Some(standby.node), volumes: standby.volumes.clone(), obstacle };
-            rows.push(TaskForecast {
-                fails_over: standby::takes_over_from(store, standby, drained),
-                ..row(service, standby.slot, outcome)
-            });
-            copied.extend(&standby.volumes);
-        }
+    for (set, standby) in store.standbys().filter(|(_, standby)| standby.primary == drained.id && !standby.is_manual) {
+        let users = Users::of(store, set);
+        let Some(user) = users.first() else { continue };
+        let obstacle = obstacle(store, (&users, user), standby, drained);
+        let outcome = ForecastOutcome::Standby { node: Some(standby.node), volumes: standby.volumes.clone(), obstacle };
+        rows.push(TaskForecast {
+            fails_over: standby::takes_over_from(store, standby, drained),
+            ..row(&user.service, user.slot, outcome)
+        });
+        copied.extend(&standby.volumes);
     }
     for name in drained.volumes.keys().filter(|name| !copied.contains(name)) {
         let Some(user) = volume::users(store, name).into_iter().find(|user| fails_over(&user.service)) else {
@@ -61,7 +62,7 @@ pub fn standbys_of(store: &Store, drained: &Node) -> Vec<TaskForecast> {
 }
 
 /// Returns the reason why a standby does not take over, also after it has caught up.
-fn obstacle(store: &Store, service: &Service, standby: &Standby, drained: &Node) -> Option<String> {
+fn obstacle(store: &Store, (users, user): (&Users, &User), standby: &Standby, drained: &Node) -> Option<String> {
     if standby.error.is_some() || matches!(standby.step, StandbyStep::TakingOver | StandbyStep::Installing) {
         return standby.error.clone();
     }
@@ -69,5 +70,7 @@ fn obstacle(store: &Store, service: &Service, standby: &Standby, drained: &Node)
     if is_returning(drained) {
         return Some(format!("{name} has the label skep.drain=return"));
     }
-    standby::obstacle(store, service, standby).or_else(|| standby::left_behind(store, standby))
+    standby::manual_cause(store, users, standby, Some(user.service.id))
+        .or_else(|| standby::obstacle(store, &user.service, user.slot, standby))
+        .or_else(|| standby::left_behind(store, standby))
 }

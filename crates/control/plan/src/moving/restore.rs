@@ -11,14 +11,14 @@ use std::time::Duration;
 
 use skep_state::Store;
 use skep_types::moving::{MoveStep, OrderState, VolumeAction, VolumeMove, VolumeReport};
-use skep_types::object::{NodeState, Service, Task, TaskState};
+use skep_types::object::{NodeState, Task, TaskState};
 use skep_types::restore::Restore;
 use skep_types::spec::Availability;
 use skep_types::stamp::ClaimedFiles;
 use skep_types::volume_record::VolumeRecord;
-use skep_types::{MoveId, NodeId, Time};
+use skep_types::{MoveId, NodeId, ServiceId, Time};
 
-use super::{MAX_CONFIRMATION, Reports, Verdict, failure, is_complete, name, recorded, uses};
+use super::{MAX_CONFIRMATION, Reports, Verdict, failure, is_complete, name, recorded, service, uses};
 use crate::constraint::{fits_all, repinned};
 use crate::placement::{lack_of_room, unfit_user};
 use crate::volume::{Ties, User, is_held};
@@ -31,10 +31,10 @@ const MAX_START: Duration = Duration::from_secs(60);
 
 /// Returns the first state of a restore for a slot, from the holder to the node that gets the files.
 #[must_use]
-pub fn begin(id: MoveId, slot: u64, (from, to): (NodeId, NodeId), restore: Restore, now: Time) -> VolumeMove {
+pub fn begin(id: MoveId, user: (ServiceId, u64), (from, to): (NodeId, NodeId), restore: Restore, now: Time) -> VolumeMove {
     let volumes = restore.backups.iter().map(|backup| backup.volume.clone()).collect();
     let size = Some(restore.backups.iter().fold(0, |sum, backup| backup.size.saturating_add(sum)));
-    VolumeMove { size, restore: Some(Box::new(restore)), ..VolumeMove::new(id, volumes, slot, (from, to), now) }
+    VolumeMove { size, restore: Some(Box::new(restore)), ..VolumeMove::new(id, volumes, Some(user), (from, to), now) }
 }
 
 /// Returns the order for the target that follows the download.
@@ -118,9 +118,11 @@ pub fn unsuitable(store: &Store, ties: &Ties, (from, to): (NodeId, NodeId), repi
     ties.users.iter().find_map(excluded)
 }
 
-fn obstacle(store: &Store, service: &Service, state: &VolumeMove) -> Option<String> {
-    let ties = recorded(store, service, state);
-    if let Some(volume) = state.volumes.iter().find(|volume| !ties.volumes.contains(*volume)) {
+fn obstacle(store: &Store, state: &VolumeMove) -> Option<String> {
+    let ties = recorded(store, state);
+    if let Some((volume, service)) =
+        state.volumes.iter().find(|volume| !ties.volumes.contains(*volume)).zip(service(store, state))
+    {
         return Some(format!("{} no longer uses the volume {volume}", service.spec.name));
     }
     if let Some(volume) = state.volumes.iter().find(|volume| !is_held(store, volume, state.from)) {
@@ -152,15 +154,15 @@ pub fn left_behind(store: &Store, ties: &Ties, (from, to): (NodeId, NodeId)) -> 
 }
 
 /// True if no task uses the files of the holder any more. The next tasks may be prepared on the same node, but they are held.
-fn has_stopped(store: &Store, service: &Service, state: &VolumeMove) -> bool {
+fn has_stopped(store: &Store, state: &VolumeMove) -> bool {
     let may_run = |task: &Task| task.desired > TaskState::Ready && !task.status.state.is_terminal();
-    !store.tasks_of_node(state.from).any(|task| uses(task, service, state) && may_run(task))
+    !store.tasks_of_node(state.from).any(|task| uses(task, state) && may_run(task))
 }
 
 /// True if the services have started with the restored files, or cannot because another volume of theirs is elsewhere, or because the
 /// node is drained or does not suit them.
-fn has_started(store: &Store, service: &Service, state: &VolumeMove) -> bool {
-    let ties = recorded(store, service, state);
+fn has_started(store: &Store, state: &VolumeMove) -> bool {
+    let ties = recorded(store, state);
     let is_elsewhere = |name: &String| store.volume(name).is_some_and(|record| record.holder != state.to);
     let services = ties.users.iter().filter(|user| !user.service.spec.mode.is_job());
     ties.volumes.iter().any(is_elsewhere)
@@ -171,18 +173,18 @@ fn has_started(store: &Store, service: &Service, state: &VolumeMove) -> bool {
 }
 
 /// Decides how a restore continues.
-pub(super) fn judge(store: &Store, service: &Service, state: &VolumeMove, reports: &Reports, now: Time) -> Verdict {
+pub(super) fn judge(store: &Store, state: &VolumeMove, reports: &Reports, now: Time) -> Verdict {
     let age = now.since(state.since);
     match state.step {
         MoveStep::Done | MoveStep::Cancelled => {
             let is_over = is_complete(reports.target.as_ref()) || (age > MAX_CONFIRMATION && !must_discard(state));
             return if is_over { Verdict::Confirm } else { Verdict::Wait };
         }
-        MoveStep::Switched if age > MAX_START || has_started(store, service, state) => return Verdict::Enter(MoveStep::Done),
+        MoveStep::Switched if age > MAX_START || has_started(store, state) => return Verdict::Enter(MoveStep::Done),
         MoveStep::Switched => return Verdict::Wait,
         _ => {}
     }
-    if let Some(reason) = obstacle(store, service, state) {
+    if let Some(reason) = obstacle(store, state) {
         return Verdict::Cancel(reason);
     }
     let host = name(store, state.to);
@@ -198,14 +200,10 @@ pub(super) fn judge(store: &Store, service: &Service, state: &VolumeMove, report
         _ if is_complete(download) && !is_confirmed_download(state, download) => {
             Verdict::Cancel("the chosen backup was deleted meanwhile".to_owned())
         }
-        MoveStep::Copying if is_complete(download) => {
-            needless_stop(store, &recorded(store, service, state), (state.from, state.to))
-                .map_or(Verdict::Enter(MoveStep::Stopping), Verdict::Cancel)
-        }
+        MoveStep::Copying if is_complete(download) => needless_stop(store, &recorded(store, state), (state.from, state.to))
+            .map_or(Verdict::Enter(MoveStep::Stopping), Verdict::Cancel),
         // A lost holder cannot report that. Whatever its tasks still write, the user has given up these files.
-        MoveStep::Stopping if is_lost(store, state.from) || has_stopped(store, service, state) => {
-            Verdict::Enter(MoveStep::LastPass)
-        }
+        MoveStep::Stopping if is_lost(store, state.from) || has_stopped(store, state) => Verdict::Enter(MoveStep::LastPass),
         MoveStep::LastPass if is_complete(reports.target.as_ref()) => Verdict::Enter(MoveStep::Switched),
         MoveStep::LastPass if age > MAX_INSTALLATION => {
             Verdict::Cancel(format!("{host} has not put the files in place within {} s", MAX_INSTALLATION.as_secs()))

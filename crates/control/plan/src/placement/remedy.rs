@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use skep_state::Store;
 use skep_types::NodeId;
-use skep_types::object::{Node, NodeState, Service, Task};
+use skep_types::object::{Node, NodeState, Task};
 use skep_types::spec::Availability;
 use skep_types::standby::{Standby, StandbyStep};
 use skep_types::volume_record::Remedy;
@@ -15,6 +15,7 @@ use skep_types::volume_record::Remedy;
 use super::filter::Group;
 use super::home::Cause;
 use crate::constraint::fits_all;
+use crate::sets::Users;
 use crate::volume::{
     Ties, User, absent_nodes, has_files, has_intact, has_newest, has_unrelated_files, is_held, is_unconfirmed, tied,
 };
@@ -88,7 +89,7 @@ impl Waiting<'_> {
     }
 
     fn standby(&self) -> Option<&Standby> {
-        standby::of_volume(self.store, &self.volume).map(|(_, standby)| standby)
+        standby::of_volume(self.store, &self.volume)
     }
 
     fn use_files(&self, node: &Node) -> Remedy {
@@ -167,7 +168,7 @@ impl Waiting<'_> {
         let target = nodes.into_iter().find_map(|node| Some((node, self.move_to(&self.volume, holder, node)?)));
         // The former files of such a node may be all that is left of these changes.
         let has_lost_changes = |node: &Node| {
-            let mut failovers = self.ties.users.iter().flat_map(|user| &user.service.failovers);
+            let mut failovers = volumes.iter().filter_map(|name| self.store.set_of(name)).flat_map(|set| &set.failovers);
             may_have_files(node, &volumes)
                 && failovers.any(|failover| failover.from == node.id && !failover.copy.missing.is_zero())
         };
@@ -193,11 +194,14 @@ impl Waiting<'_> {
     fn without_holder(&self, holder: NodeId) -> Vec<Remedy> {
         let (volume, nodes) = (&self.volume, self.nodes());
         let mut found = Vec::new();
-        let can_continue = |(service, standby): &(&Arc<Service>, &Standby)| match standby.is_manual || service.tie().is_some() {
-            true => self.store.node(standby.node).is_some_and(|node| standby::could_run(self.store, service, node)),
-            false => nodes.iter().any(|node| node.id == standby.node),
+        let can_continue = |standby: &&Standby| {
+            let users = Users::of_standby(self.store, standby);
+            match standby.is_manual || users.first().is_some_and(|user| user.service.tie().is_some()) {
+                true => self.store.node(standby.node).is_some_and(|node| standby::could_continue(self.store, &users, node)),
+                false => nodes.iter().any(|node| node.id == standby.node),
+            }
         };
-        if let Some((_, standby)) = standby::of_volume(self.store, volume).filter(can_continue) {
+        if let Some(standby) = self.standby().filter(can_continue) {
             match standby.step {
                 StandbyStep::Current if !standby.is_manual => return found,
                 StandbyStep::Installing => return found,

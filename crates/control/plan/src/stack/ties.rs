@@ -41,7 +41,7 @@ pub(super) fn plan(store: &Store, facts: &FileFacts, services: &mut [StackServic
 }
 
 pub(super) fn names_node(spec: &ServiceSpec) -> bool {
-    crate::protection::pin(spec).is_some()
+    spec.task.placement.pin().is_some()
 }
 
 /// Ties a service to a node, unless the files or its group choose one. Returns whether it did.

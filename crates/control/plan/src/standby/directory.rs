@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use skep_state::Store;
-use skep_types::object::{Node, Service, TaskState};
+use skep_types::object::{Node, TaskState};
 use skep_types::standby::{Failover, Standby, StandbyStep};
 use skep_types::volume_record::VolumeRecord;
+use skep_types::volume_set::VolumeSet;
 use skep_types::{NodeId, Time};
 
 use crate::volume::{self, User, has_unrelated_files};
@@ -22,10 +23,7 @@ const MAX_COPIED: u64 = 1_000_000_000;
 fn failover(store: &Store, name: &str, primary: NodeId) -> Option<Failover> {
     let since = store.volume(name).filter(|record| record.holder == primary).map(|record| record.since);
     let is_it = |failover: &&Failover| failover.to == primary && Some(failover.at) == since;
-    let users = volume::tied(store, [name.to_owned()]).users;
-    let mut all = users.iter().flat_map(|user| &user.service.failovers).filter(is_it);
-    // Each user has a record of it, but only one notes that the return has failed.
-    if all.clone().any(|failover| failover.stays) { None } else { all.next().cloned() }
+    store.set_of(name)?.failovers.iter().find(is_it).filter(|failover| !failover.stays).cloned()
 }
 
 /// Returns the node to whose directories some volumes return.
@@ -78,12 +76,8 @@ pub(super) fn returns(store: &Store, standby: &Standby, now: Time) -> bool {
 }
 
 /// Notes that a takeover has not happened. If it was a return, there is no other one.
-pub(super) fn note_failure(store: &Store, service: &mut Service, standby: &Standby) {
+pub(super) fn note_failure(store: &Store, set: &mut VolumeSet, standby: &Standby) {
     if home(store, &standby.volumes, standby.primary).is_some_and(|node| node.id == standby.node) {
-        service
-            .failovers
-            .iter_mut()
-            .filter(|failover| failover.to == standby.primary)
-            .for_each(|failover| failover.stays = true);
+        set.failovers.iter_mut().filter(|failover| failover.to == standby.primary).for_each(|failover| failover.stays = true);
     }
 }

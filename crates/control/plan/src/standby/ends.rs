@@ -3,21 +3,21 @@
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
+use skep_options::volume::slot_volumes;
 use skep_state::Store;
 use skep_types::NodeId;
 use skep_types::standby::{StandbyOrders, StandbyReport};
 
-use crate::moving::slot_volumes;
 use crate::volume::is_displaced;
 
 /// Adds the end of the standbys that a node reports and the tables lack. Only a leader with the newest tables may send this.
 pub fn add_ends(store: &Store, node: NodeId, reports: &[StandbyReport], orders: &mut StandbyOrders) {
-    let known: BTreeSet<_> = store.with_standbys().flat_map(|service| &service.standbys).map(|standby| standby.id).collect();
+    let known: BTreeSet<_> = store.standbys().map(|(_, standby)| standby.id).collect();
     let wanted = LazyCell::new(|| wanted_volumes(store, node));
     let is_in_use = |name: &String| wanted.contains(name) || store.volume(name).is_some_and(|record| record.holder == node);
     for report in reports.iter().filter(|report| !known.contains(&report.id)) {
-        // The failover is forgotten with its service, and there is none if a user has chosen other files.
-        let has_taken_over = store.services().flat_map(|service| &service.failovers).any(|failover| failover.id == report.id);
+        // The failover is forgotten with its volumes, and there is none if a user has chosen other files.
+        let has_taken_over = store.sets().flat_map(|set| &set.failovers).any(|failover| failover.id == report.id);
         let is_replaced = has_taken_over || !report.frozen.iter().all(is_in_use);
         if is_replaced { &mut orders.replaced } else { &mut orders.ended }.push(report.id);
     }

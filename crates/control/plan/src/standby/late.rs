@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use skep_state::Store;
 use skep_types::disk::DiskHealth;
-use skep_types::object::Service;
 use skep_types::standby::{Standby, StandbyStep};
+use skep_types::volume_set::VolumeSet;
 
 use super::{PrimaryState, StandbyFacts, choose};
+use crate::sets::{Users, sources};
 
 /// Time by which a copy may exceed its interval without being reported. A restart of a daemon delays it by less.
 const TOLERANCE: Duration = Duration::from_secs(15);
@@ -34,10 +35,17 @@ pub(super) fn is_too_old(standby: &Standby, facts: &StandbyFacts<'_>) -> bool {
 
 /// True if the changes no longer fit on the node of a standby, and another one has room. A first copy stays, because a volume that fits
 /// nowhere would otherwise fill one node after the other.
-pub(super) fn needs_more_room(store: &Store, service: &Service, standby: &Standby, facts: &StandbyFacts<'_>) -> bool {
+pub(super) fn needs_more_room(
+    store: &Store,
+    set: &VolumeSet,
+    users: &Users,
+    standby: &Standby,
+    facts: &StandbyFacts<'_>,
+) -> bool {
     let disk = |node| store.node(node).map(|node| node.description.disk());
     is_working(standby, facts)
         && facts.of_standby.is_some_and(|report| report.lacks_space)
         && disk(standby.node) > Some(DiskHealth::Works)
-        && choose(store, service, standby.slot, standby.primary).and_then(disk) == Some(DiskHealth::Works)
+        && sources(store, set, users).first().and_then(|source| choose(store, set, source)).and_then(disk)
+            == Some(DiskHealth::Works)
 }

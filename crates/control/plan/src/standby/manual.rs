@@ -1,48 +1,62 @@
-//! Manual standbys: the second copy of a service that is stopped, or tied to its node.
+//! Manual standbys: the second copy of volumes whose services are stopped, removed, or tied to their node.
 //!
 //! A takeover would not help such a service, and a lease could only freeze it. So both nodes treat the standby as outdated, whatever its
 //! step: the primary sends copies and needs no lease, and only `skep volume use` lets the standby take over.
 
+use std::sync::Arc;
+
 use skep_options::standby::is_requested;
+use skep_options::volume::slot_volumes;
 use skep_state::{Op, Store};
-use skep_types::NodeId;
-use skep_types::object::{Node, Service};
+use skep_types::ServiceId;
+use skep_types::object::{Node, Service, Task};
 use skep_types::path::is_system;
 use skep_types::spec::{MountKind, ServiceSpec};
 use skep_types::standby::{Standby, StandbyStep};
 
-use super::other_users;
 use crate::constraint::{admits, bound_to, fits_all};
-use crate::moving::{in_progress, revise, slot_volumes};
-use crate::protection::{has_previous_manager, pin};
-use crate::{backups, volume};
+use crate::moving::revise;
+use crate::sets::Users;
+use crate::volume::User;
 
-/// True if a user has stopped a service, and its volumes keep their standbys.
-pub(super) fn is_parked(store: &Store, service: &Service) -> bool {
-    service.spec.mode.is_stopped() && !service.is_asleep() && !has_previous_manager(store)
-}
-
-/// Returns the reason why the standby of a service takes over only on request.
-pub(super) fn cause(store: &Store, service: &Service, standby: &Standby) -> Option<String> {
+/// Returns the reason why a standby takes over only on request. The text is for the service `reader`.
+pub(crate) fn cause(store: &Store, users: &Users, standby: &Standby, reader: Option<ServiceId>) -> Option<String> {
+    let is_ending = |task: &Arc<Task>| {
+        !task.is_desired()
+            && !task.status.state.is_terminal()
+            && task.claims().iter().any(|claim| standby.volumes.contains(&claim.name))
+    };
     // The primary sends a copy when the mode changes, which then has the last changes.
-    if is_parked(store, service) && store.tasks_of_service(service.id).all(|task| task.status.state.is_terminal()) {
-        return Some(format!("{} is stopped", service.spec.name));
+    if users.active().next().is_none() && !store.tasks_of_node(standby.primary).any(is_ending) {
+        return Some(match users.requesting().find(|user| Some(user.service.id) == reader).or(users.first()) {
+            Some(user) if user.service.spec.mode.is_stopped() => format!("{} is stopped", user.service.spec.name),
+            Some(user) => format!("{} was scaled down", user.service.spec.name),
+            None => "its services were removed".to_owned(),
+        });
+    }
+    let lacks = |user: &User| {
+        slot_volumes(&user.service, user.slot)
+            .into_iter()
+            .find(|name| !standby.volumes.contains(name) && store.volume(name).is_some())
+    };
+    if let Some(name) = users.active().map(lacks).reduce(Option::and).flatten() {
+        return Some(format!("its copy lacks the volume {name}"));
     }
     let node = store.node(standby.node);
     // A user may have tied a service to the node of its standby, which then takes over with all changes.
-    let is_chosen =
-        |spec: &ServiceSpec| pin(spec).is_some() && node.is_some_and(|node| fits_all(&spec.task.placement.constraints, node));
-    let tie = |service: &Service| service.tie().filter(|_cause| !is_chosen(&service.spec)).map(str::to_owned);
-    if let Some(own) = tie(service) {
-        return Some(own);
-    }
+    let is_chosen = |service: &Service| {
+        let placement = &service.spec.task.placement;
+        placement.pin().is_some() && node.is_some_and(|node| fits_all(&placement.constraints, node))
+    };
+    let tie = |user: &User| user.service.tie().filter(|_cause| !is_chosen(&user.service)).map(str::to_owned);
     // A failover of the others would lose changes of a tied service, which could not even follow. A label may request that.
-    let others = other_users(store, service, standby);
-    let mut all = others.iter().map(|user| &*user.service).chain([service]);
-    if all.any(|user| is_requested(&user.spec.labels) && tie(user).is_none()) {
+    if users.active().any(|user| is_requested(&user.service.spec.labels) && tie(user).is_none()) {
         return None;
     }
-    others.iter().find_map(|user| Some(format!("{} shares its volumes, and {}", user.service.spec.name, tie(&user.service)?)))
+    let own = users.all().filter(|user| Some(user.service.id) == reader).find_map(tie);
+    own.or_else(|| {
+        users.all().find_map(|user| Some(format!("{} shares its volumes, and {}", user.service.spec.name, tie(user)?)))
+    })
 }
 
 /// True if a node may have the copy of a service's volumes. All constraints apply, except those that tie it.
@@ -54,20 +68,6 @@ pub fn may_keep(service: &Service, node: &Node) -> bool {
     let mut task = service.spec.task.clone();
     task.placement.constraints = bound_to(&task.placement.constraints, node);
     admits(&task, node)
-}
-
-/// Returns the node with the files of a stopped service's slot, if they can be copied now.
-pub(super) fn holder(store: &Store, service: &Service, slot: u64) -> Option<NodeId> {
-    let names = slot_volumes(service, slot);
-    let holder = store.volume(names.first()?)?.holder;
-    let is_settled = |name: &String| {
-        store.volume(name).is_some_and(|record| record.holder == holder && record.claim.files.origin().is_some())
-            && volume::has_intact(store, name)
-            && in_progress(store, name).is_none()
-            && !backups::is_being_replaced(store, name)
-    };
-    let is_recorded = names == volume::names(store, service, slot) && volume::first_disputed(store, &names).is_none();
-    (is_recorded && names.iter().all(is_settled)).then_some(holder)
 }
 
 /// Lets a standby enter or leave the manual mode, if it is outdated.
@@ -92,5 +92,5 @@ pub(super) fn tie_to(service: &mut Service, node: &Node) -> Option<Op> {
         let binds = spec.task.container.mounts.iter_mut().filter(|mount| mount.kind == MountKind::Bind);
         binds.filter(|mount| !is_system(mount.source.as_ref())).for_each(|mount| mount.bind.create_source = false);
     };
-    (service.tie().is_some() || pin(&service.spec).is_some()).then(|| revise(service, edit))
+    (service.tie().is_some() || service.spec.task.placement.pin().is_some()).then(|| revise(service, edit))
 }

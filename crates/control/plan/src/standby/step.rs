@@ -77,11 +77,10 @@ pub fn judge_standby(standby: &Standby, facts: &StandbyFacts<'_>) -> StandbyVerd
         // The tables were restored from a backup. The nodes would ignore their versions.
         return StandbyVerdict::End;
     }
-    let request = |report: Option<&StandbyReport>| report.filter(|report| report.version == standby.version)?.request;
-    let (of_primary, of_standby) = (request(facts.of_primary), request(facts.of_standby));
+    let current = [facts.of_primary, facts.of_standby].map(|report| report.filter(|report| report.version == standby.version));
+    let [of_primary, of_standby] = current.map(|report| report?.request);
     let copy = facts.of_standby.and_then(|report| report.copy);
-    let has_new_copy = facts.of_standby.is_some_and(|report| report.version == standby.version)
-        && copy.is_some_and(|copy| copy.age <= facts.elapsed);
+    let has_new_copy = current[1].and(copy).is_some_and(|copy| copy.age <= facts.elapsed);
     let is_back = facts.primary == PrimaryState::Ready;
     let is_leaving = facts.primary == PrimaryState::Leaving && standby.accepted_age.is_none();
     match standby.step {

@@ -12,7 +12,8 @@ use skep_types::{NodeId, Time};
 use super::{Problem, Reason};
 use crate::moving::{desired_task, name};
 use crate::placement::{lack_of_room, lasting_refusal};
-use crate::standby::{ends_quorum, is_moving, may_keep, needs_node, obstacle, shared};
+use crate::sets::Users;
+use crate::standby::{ends_quorum, is_moving, manual_cause, may_keep, needs_node, obstacle};
 use crate::volume;
 
 /// The standbys that a service should have.
@@ -48,7 +49,7 @@ impl StandbyRequest {
 pub struct SlotStatus {
     /// Number of the slot.
     pub slot: u64,
-    /// Its standby, whichever service stores it.
+    /// The standby of its volumes.
     pub standby: Option<Standby>,
     /// The reason why the task could not continue on the node with the copy.
     pub obstacle: Option<String>,
@@ -96,8 +97,8 @@ pub(super) fn slots(store: &Store, service: &Service) -> Vec<SlotStatus> {
         return Vec::new();
     }
     let mut numbers = crate::standby::slots(store, service);
-    numbers.extend(service.standbys.iter().map(|standby| standby.slot));
-    let judge = |slot| match service.standbys.iter().find(|own| own.slot == slot).or_else(|| shared(store, service, slot)) {
+    numbers.extend(store.sets_of_service(service).into_iter().filter(|(_, set)| set.standby.is_some()).map(|(slot, _)| slot));
+    let judge = |slot| match store.sets_of_slot(service, slot).into_iter().find_map(|set| set.standby.as_ref()) {
         Some(standby) => with_standby(store, service, Standby { slot, ..standby.clone() }),
         None => without_standby(store, service, slot),
     };
@@ -130,7 +131,9 @@ fn with_standby(store: &Store, service: &Service, standby: Standby) -> SlotStatu
     // During a takeover or a move, the task itself may have taken the room.
     let is_switching = is_moving(store, &standby) || matches!(standby.step, StandbyStep::TakingOver | StandbyStep::Installing);
     let is_waiting = !is_switching && needs_node(store, service, standby.slot);
-    let obstacle = if is_waiting || (standby.is_manual && !is_switching) { obstacle(store, service, &standby) } else { None };
+    let cause = || manual_cause(store, &Users::of_standby(store, &standby), &standby, Some(service.id));
+    let is_asked = is_waiting || (standby.is_manual && !is_switching);
+    let obstacle = is_asked.then(|| cause().or_else(|| obstacle(store, service, standby.slot, &standby))).flatten();
     let mut problems = Vec::from_iter(of_copy(store, &task, &standby));
     match &obstacle {
         _ if standby.is_manual => {}
@@ -140,6 +143,17 @@ fn with_standby(store: &Store, service: &Service, standby: Standby) -> SlotStatu
     }
     let ends_quorum = !standby.is_manual && store.node(standby.node).is_some_and(|node| ends_quorum(store, node));
     SlotStatus { slot: standby.slot, standby: Some(standby), obstacle, ends_quorum, unrelated: Vec::new(), problems }
+}
+
+/// Returns the standby of a volume that no service with a request for one mounts.
+pub(super) fn of_unused(store: &Store, volume: &str) -> Option<SlotStatus> {
+    let standby = crate::standby::of_volume(store, volume)?;
+    Some(SlotStatus {
+        obstacle: manual_cause(store, &Users::of_standby(store, standby), standby, None),
+        problems: Vec::from_iter(of_copy(store, volume, standby)),
+        standby: Some(standby.clone()),
+        ..SlotStatus::default()
+    })
 }
 
 fn of_copy(store: &Store, task: &str, standby: &Standby) -> Option<Problem> {

@@ -4,7 +4,7 @@ use skep_types::MoveId;
 use skep_types::moving::{MoveStep, OrderState, PassGoal, VolumeAction, VolumeMove, VolumeReport};
 
 use super::*;
-use crate::moving::{MAX_LAST_PASS, Reports, Verdict, change, judge, source_order, target_order};
+use crate::moving::{MAX_LAST_PASS, Reports, Verdict, begin, change, judge, source_order, target_order};
 
 const STEPS: [MoveStep; 4] = [MoveStep::Copying, MoveStep::Preparing, MoveStep::Stopping, MoveStep::LastPass];
 
@@ -36,23 +36,21 @@ impl Moving {
         let from = w.running()[0].node.unwrap().0;
         let to = from % 3 + 1;
         w.node(to, |n| n.addr = Some("10.9.0.1".parse().unwrap()));
-        let state = VolumeMove::new(MoveId(1), vec!["pg".into()], 1, (NodeId(from), NodeId(to)), w.now);
-        let service = Service { volume_move: Some(Box::new(state)), ..(**w.store.service(S).unwrap()).clone() };
-        w.write(vec![Op::PutService(Box::new(service))]);
+        let state = VolumeMove::new(MoveId(1), vec!["pg".into()], Some((S, 1)), (NodeId(from), NodeId(to)), w.now);
+        w.commit(begin(&w.store, state, w.now));
         Self { w, from, to }
     }
 
     fn state(&self) -> VolumeMove {
-        (**self.w.store.service(S).unwrap().volume_move.as_ref().unwrap()).clone()
+        self.w.store.latest_move("pg").unwrap().1.clone()
     }
 
     /// Lets the leader decide once, and everything else follow.
     fn decide(&mut self, reports: &Reports) -> Verdict {
-        let (service, state) = (self.w.store.service(S).unwrap().clone(), self.state());
-        let verdict = judge(&self.w.store, &service, &state, reports, self.w.now);
-        if let Some(transaction) = change(&self.w.store, &service, &state, verdict.clone(), self.w.now) {
-            self.w.index += 1;
-            self.w.apply(&transaction);
+        let (set, state) = self.w.store.latest_move("pg").unwrap();
+        let verdict = judge(&self.w.store, state, reports, self.w.now);
+        if let Some(transaction) = change(&self.w.store, set, verdict.clone(), self.w.now) {
+            self.w.commit(transaction);
         }
         self.w.settle();
         verdict
@@ -159,9 +157,7 @@ fn constraints_follow_the_volumes_if_requested() {
         let bound = |node: u128| vec![format!("node.hostname==host{node}"), "node.role==worker".to_owned()];
         m.w.update(|s| s.task.placement.constraints = bound(from));
         m.w.settle();
-        let state = VolumeMove { repin: true, ..m.state() };
-        let service = Service { volume_move: Some(Box::new(state)), ..(**m.w.store.service(S).unwrap()).clone() };
-        m.w.write(vec![Op::PutService(Box::new(service))]);
+        m.w.edit_sets(|set| set.volume_move.as_mut().unwrap().repin = true);
         let constraints = |m: &Moving| m.w.store.service(S).unwrap().spec.task.placement.constraints.clone();
         m.reach(MoveStep::Preparing);
         assert_eq!((constraints(&m), m.place()), (bound(from), from));
@@ -189,10 +185,8 @@ fn tasks_stop_only_if_all_of_them_have_room_on_the_target() {
             s.task.placement.constraints = bound;
         });
         m.w.pass(60);
-        let mut service = Service::clone(m.w.store.service(S).unwrap());
-        let other = ServiceSpec { name: "archiver".into(), ..service.spec.clone() };
-        service.volume_move.as_mut().unwrap().repin = true;
-        m.w.write(vec![Op::PutService(Box::new(service))]);
+        let other = ServiceSpec { name: "archiver".into(), ..m.w.store.service(S).unwrap().spec.clone() };
+        m.w.edit_sets(|set| set.volume_move.as_mut().unwrap().repin = true);
         m.w.service_of(ServiceId(S.0 + 1), other);
         m.reach(MoveStep::Preparing);
         let before = m.w.running();
@@ -202,6 +196,26 @@ fn tasks_stop_only_if_all_of_them_have_room_on_the_target() {
             (Verdict::Enter(MoveStep::Stopping), None) => m.reach(MoveStep::Done),
             other => panic!("{mebibytes} MiB: {other:?}"),
         }
+    }
+}
+
+#[test]
+fn move_outlasts_its_service_and_holds_the_next_one() {
+    for step in STEPS {
+        let mut m = Moving::new();
+        m.reach(step);
+        let spec = m.w.store.service(S).unwrap().spec.clone();
+        m.w.write(vec![Op::DeleteService(S)]);
+        m.w.settle();
+        m.reach(MoveStep::LastPass);
+        let next = ServiceId(S.0 + 1);
+        let place = |m: &Moving| m.w.store.tasks_of_service(next).find(|task| task.status.state == TaskState::Running)?.node;
+        m.w.service_of(next, spec);
+        m.w.pass(10);
+        assert_eq!(place(&m), None, "{step:?}");
+        m.reach(MoveStep::Done);
+        m.w.pass(10);
+        assert_eq!((place(&m), m.w.store.volume("pg").unwrap().holder), (Some(NodeId(m.to)), NodeId(m.to)), "{step:?}");
     }
 }
 
@@ -229,8 +243,8 @@ fn service_stops_only_after_its_command() {
 fn files_are_used_only_after_the_last_pass() {
     let mut m = Moving::new();
     let orders = |m: &Moving, reports: &Reports| {
-        let (service, state) = (m.w.store.service(S).unwrap(), m.state());
-        (source_order(&m.w.store, &state, reports), target_order(&m.w.store, service, &state, reports))
+        let state = m.state();
+        (source_order(&m.w.store, &state, reports), target_order(&m.w.store, &state, reports))
     };
     let goal = |order| match order {
         Some(VolumeAction::Send { goal, .. }) => Some(goal),

@@ -119,8 +119,7 @@ impl Swarm {
 
     fn commit(&mut self, transaction: Option<Transaction>) {
         if let Some(transaction) = transaction {
-            self.0.index += 1;
-            self.0.apply(&transaction);
+            self.0.commit(transaction);
         }
         self.settle();
     }
@@ -132,13 +131,12 @@ impl Swarm {
         }
     }
 
-    /// Carries out a move that is stored with `S`. Returns the places of `watched` after each step.
+    /// Carries out a move that awaits the task of `S`. Returns the places of `watched` after each step.
     fn move_to(&mut self, to: u128, volumes: &[&str], watched: ServiceId) -> Vec<u128> {
         let (id, volumes) = (MoveId(self.0.index.into()), volumes.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>());
         let from = self.0.store.volume(&volumes[0]).unwrap().holder;
-        let state = VolumeMove::new(id, volumes.clone(), 1, (from, NodeId(to)), self.0.now);
-        let service = Service { volume_move: Some(Box::new(state)), ..(**self.0.store.service(S).unwrap()).clone() };
-        self.0.write(vec![Op::PutService(Box::new(service))]);
+        let state = VolumeMove::new(id, volumes.clone(), Some((S, 1)), (from, NodeId(to)), self.0.now);
+        self.0.commit(moving::begin(&self.0.store, state, self.0.now));
         let done = Some(VolumeReport { state: OrderState::Complete, ..VolumeReport::default() });
         let reports = Reports { source: done.clone(), target: done, command: Some(Ok(())) };
         let mut places = Vec::new();
@@ -147,23 +145,22 @@ impl Swarm {
                 self.install(to, id, &volumes);
             }
             let (store, now) = (self.0.store.clone(), self.0.now);
-            let service = store.service(S).unwrap();
-            let state = service.volume_move.as_deref().unwrap();
-            let verdict = moving::judge(&store, service, state, &reports, now);
+            let (set, state) = store.open_move(id).unwrap();
+            let verdict = moving::judge(&store, state, &reports, now);
             assert_eq!(verdict, moving::Verdict::Enter(step));
-            self.commit(moving::change(&store, service, state, verdict, now));
+            self.commit(moving::change(&store, set, verdict, now));
             places.push(self.place(watched));
         }
         places
     }
 
     fn standby(&self) -> Standby {
-        self.0.store.service(S).unwrap().standbys[0].clone()
+        self.0.standbys().remove(0)
     }
 
     fn follow_standbys(&mut self, reports: &StandbyReports) {
-        let (store, id) = (self.0.store.clone(), u128::from(self.0.index));
-        self.commit(standby::advance(&store, store.service(S).unwrap(), reports, self.0.now, &mut || id));
+        self.0.reconcile_sets(reports);
+        self.settle();
     }
 
     fn request(&mut self, request: StepRequest, missing: u64) {
@@ -478,10 +475,10 @@ fn move_is_cancelled_if_it_would_split_the_volumes_of_a_new_service() {
     let (mut swarm, home) = Swarm::database(FOREVER);
     swarm.move_to(home % 3 + 1, &["pg"], S);
     swarm.create(OTHER, spec("other", &["pg", "wal"], &[]));
-    let (store, service) = (&swarm.0.store, swarm.0.store.service(S).unwrap());
-    let done = service.volume_move.as_deref().unwrap();
+    let store = &swarm.0.store;
+    let (_, done) = store.latest_move("pg").unwrap();
     let back = VolumeMove { from: done.to, to: done.from, step: MoveStep::Copying, ..done.clone() };
-    let verdict = moving::judge(store, service, &back, &Reports::default(), swarm.0.now);
+    let verdict = moving::judge(store, &back, &Reports::default(), swarm.0.now);
     assert!(matches!(&verdict, moving::Verdict::Cancel(reason) if reason.contains("begun to use wal")), "{verdict:?}");
 }
 
@@ -515,14 +512,13 @@ fn standby_ends_when_a_restore_replaces_the_files_of_its_primary() {
     swarm.protect();
     let backups = vec![StoredBackup { volume: "pg".into(), ..StoredBackup::default() }];
     let restore = Restore { source: None, backups, may_be_installed: true };
-    let state = moving::restore::begin(MoveId(1), 1, (NodeId(home), NodeId(home)), restore, swarm.0.now);
+    let state = moving::restore::begin(MoveId(1), (S, 1), (NodeId(home), NodeId(home)), restore, swarm.0.now);
     let state = VolumeMove { step: MoveStep::LastPass, ..state };
+    swarm.0.commit(moving::begin(&swarm.0.store, state, swarm.0.now));
     let store = swarm.0.store.clone();
-    let switch =
-        moving::change(&store, store.service(S).unwrap(), &state, moving::Verdict::Enter(MoveStep::Switched), swarm.0.now);
-    swarm.0.index += 1;
-    swarm.0.apply(&switch.unwrap());
-    assert_eq!(swarm.0.store.service(S).unwrap().standbys, []);
+    let switch = moving::change(&store, store.set_of("pg").unwrap(), moving::Verdict::Enter(MoveStep::Switched), swarm.0.now);
+    swarm.0.commit(switch.unwrap());
+    assert_eq!((swarm.0.standbys(), swarm.0.store.latest_move("pg").unwrap().1.step), (vec![], MoveStep::Switched));
 }
 
 #[test]

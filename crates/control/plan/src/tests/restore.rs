@@ -7,7 +7,7 @@ use skep_types::stored_backup::StoredBackup;
 use skep_types::{MoveId, OriginId};
 
 use super::*;
-use crate::moving::{Reports, Verdict, change, judge, restore};
+use crate::moving::{Reports, Verdict, begin, change, judge, restore};
 
 /// Origin of the backups. It is that of another swarm.
 const ORIGIN: OriginId = OriginId(7 << 64);
@@ -44,26 +44,23 @@ impl Restoring {
 
     fn begin(&mut self, to: u128) {
         let restore = Restore { source: Some(RestoreSource::Scheduled(S)), backups: backups(5), may_be_installed: false };
-        let state = restore::begin(MoveId(1), 1, (NodeId(self.holder), NodeId(to)), restore, self.w.now);
-        let service = Service { volume_move: Some(Box::new(state)), ..(**self.w.store.service(S).unwrap()).clone() };
-        self.w.write(vec![Op::PutService(Box::new(service))]);
+        let state = restore::begin(MoveId(1), (S, 1), (NodeId(self.holder), NodeId(to)), restore, self.w.now);
+        self.w.commit(begin(&self.w.store, state, self.w.now));
     }
 
     fn state(&self) -> VolumeMove {
-        (**self.w.store.service(S).unwrap().volume_move.as_ref().unwrap()).clone()
+        self.w.store.latest_move("pg").unwrap().1.clone()
     }
 
     fn apply(&mut self, verdict: Verdict) {
-        let service = self.w.store.service(S).unwrap().clone();
-        if let Some(transaction) = change(&self.w.store, &service, &self.state(), verdict, self.w.now) {
-            self.w.index += 1;
-            self.w.apply(&transaction);
+        if let Some(transaction) = change(&self.w.store, self.w.store.set_of("pg").unwrap(), verdict, self.w.now) {
+            self.w.commit(transaction);
         }
         self.w.settle();
     }
 
     fn decide(&mut self, reports: &Reports) -> Verdict {
-        let verdict = judge(&self.w.store, self.w.store.service(S).unwrap(), &self.state(), reports, self.w.now);
+        let verdict = judge(&self.w.store, &self.state(), reports, self.w.now);
         self.apply(verdict.clone());
         verdict
     }

@@ -2,6 +2,7 @@
 
 mod manual;
 mod sharing;
+mod upgrade;
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use skep_types::stamp::{NodeVolume, Stamp, VolumeFiles};
 use skep_types::standby::{CopyAge, Standby, StandbyReport, StandbyStep, StepRequest};
 
 use super::*;
-use crate::standby::{StandbyReports, add_ends, advance, is_calm, orders};
+use crate::standby::{StandbyReports, add_ends, is_calm, orders};
 use crate::status::standby_alert as problem;
 
 fn with_standby(spec: &mut ServiceSpec, volume: &str) {
@@ -41,10 +42,6 @@ impl Testbed {
         w
     }
 
-    fn standbys(&self) -> Vec<Standby> {
-        self.store.service(S).unwrap().standbys.clone()
-    }
-
     fn standby(&self) -> Standby {
         self.standbys().remove(0)
     }
@@ -52,15 +49,7 @@ impl Testbed {
     /// Lets the leader decide once, and everything else follow.
     fn follow(&mut self, reports: &StandbyReports) {
         self.settle();
-        let (service, mut id) = (self.store.service(S).unwrap().clone(), u128::from(self.index) << 8);
-        let ids = &mut || {
-            id += 1;
-            id
-        };
-        if let Some(transaction) = advance(&self.store, &service, reports, self.now, ids) {
-            self.index += 1;
-            self.apply(&transaction);
-        }
+        self.reconcile_sets(reports);
         self.settle();
     }
 
@@ -274,7 +263,8 @@ fn each_slot_gets_a_standby_on_a_node_that_is_not_outdated() {
     let spare = (1..=3).find(|id| !used.contains(id)).unwrap();
     w.node(spare, |n| (n.description.form, n.description.engine_version) = (11, "0.1.0".into()));
     (0..2).for_each(|_| w.follow(&StandbyReports::new()));
-    let mut all: Vec<_> = w.standbys().into_iter().map(|standby| (standby.volumes, standby.node.0)).collect();
+    let automatic = w.standbys().into_iter().filter(|standby| standby.volumes != ["pg"]);
+    let mut all: Vec<_> = automatic.map(|standby| (standby.volumes, standby.node.0)).collect();
     all.sort();
     assert_eq!(all, [(vec!["pg1".to_owned()], used[1]), (vec!["pg2".to_owned()], used[0])]);
 }
@@ -309,9 +299,11 @@ impl Testbed {
         self.write(vec![Op::PutTask(Box::new(busy))]);
     }
 
-    /// Returns the slots that run, and those with a standby.
+    /// Returns the slots that run, and those with a standby that would take over.
     fn slots(&self) -> (BTreeSet<u64>, BTreeSet<u64>) {
-        (self.running().iter().map(|task| task.slot).collect(), self.standbys().iter().map(|standby| standby.slot).collect())
+        let shown = self.store.shown(self.store.service(S).unwrap());
+        let automatic = shown.standbys.iter().filter(|standby| !standby.is_manual);
+        (self.running().iter().map(|task| task.slot).collect(), automatic.map(|standby| standby.slot).collect())
     }
 }
 
@@ -319,22 +311,20 @@ impl Testbed {
 fn scaling_down_keeps_the_lowest_slots_with_their_own_volumes() {
     let mut w = Testbed::six_protected("pg{{.Task.Slot}}", false);
     w.scale_protected(2);
-    assert_eq!(w.slots(), ([1, 2].into(), [1, 2].into()));
+    assert_eq!((w.slots(), w.standbys().len()), (([1, 2].into(), [1, 2].into()), 6));
 }
 
 #[test]
 fn slot_above_the_number_of_replicas_keeps_its_standby_and_gets_a_new_one() {
     let mut w = Testbed::six_protected("pg{{.Task.Slot}}", false);
-    let of_fifth = |w: &Testbed| w.standbys().into_iter().find(|standby| standby.slot == 5).unwrap();
+    let of_fifth = |w: &Testbed| crate::standby::of_volume(&w.store, "pg5").unwrap().clone();
     let old = of_fifth(&w);
     w.make_busy(5);
     w.scale_protected(2);
     assert_eq!((w.slots(), of_fifth(&w)), (([1, 5].into(), [1, 5].into()), old.clone()));
 
-    let mut service = Service::clone(w.store.service(S).unwrap());
-    service.standbys.retain(|standby| standby.slot != 5);
-    assert!(problem(&w.store, &service).is_some_and(|(_, text)| text.contains(".5 has no standby")));
-    w.write(vec![Op::PutService(Box::new(service))]);
+    w.edit_sets(|set| drop(set.standby.take_if(|standby| standby.id == old.id)));
+    assert!(problem(&w.store, w.store.service(S).unwrap()).is_some_and(|(_, text)| text.contains(".5 has no standby")));
     w.follow(&StandbyReports::new());
     assert_ne!(of_fifth(&w).id, old.id);
 }
@@ -345,7 +335,7 @@ fn standby_of_a_shared_volume_outlasts_its_slot() {
     let old = w.standby();
     w.make_busy(4);
     w.scale_protected(1);
-    assert_eq!(w.standbys(), [Standby { slot: 4, ..old }]);
+    assert_eq!(w.store.shown(w.store.service(S).unwrap()).standbys, [Standby { slot: 4, ..old }]);
 }
 
 #[test]

@@ -8,7 +8,7 @@ use skep_types::standby::StandbyStep;
 
 use super::*;
 use crate::backups::{after_failed_check, note_in_records};
-use crate::standby::{StandbyReports, advance};
+use crate::standby::StandbyReports;
 use crate::status::{Gaps, Reason, Verdict, VolumeStatus, status};
 
 fn mount(kind: MountKind, source: &str, target: &str) -> Mount {
@@ -105,10 +105,9 @@ fn standby_counts_only_if_it_would_take_over() {
     assert_eq!(w.judgement(), (Verdict::AtRisk, vec![Reason::NoStandby]));
     assert!(status(&w.store, w.now).services[&S].slots[0].is_exposed());
     w.node(2, |node| node.addr = Some([10, 9, 0, 2].into()));
-    let begin = advance(&w.store, w.store.service(S).unwrap(), &StandbyReports::new(), w.now, &mut || 7).unwrap();
-    w.write(begin.ops);
+    w.reconcile_sets(&StandbyReports::new());
     assert_eq!(w.judgement(), (Verdict::AtRisk, vec![Reason::StandbyOutdated]));
-    w.store_service(|service| service.standbys[0].step = StandbyStep::Current);
+    w.edit_sets(|set| set.standby.as_mut().unwrap().step = StandbyStep::Current);
     assert_eq!(w.judgement(), (Verdict::Safe, vec![]));
     w.node(2, |node| node.spec.availability = Availability::Drain);
     assert_eq!(w.judgement(), (Verdict::AtRisk, vec![Reason::StandbyClosed]));
@@ -194,14 +193,13 @@ fn only_running_services_lack_a_standby_that_no_other_user_of_their_volume_has()
         services.filter(|one| one.slots.iter().any(|slot| slot.is_exposed())).map(|one| one.name).collect()
     };
     assert_eq!(exposed(&w), ["db", "dump"]);
-    let begin = advance(&w.store, w.store.service(S).unwrap(), &StandbyReports::new(), w.now, &mut || 7).unwrap();
-    w.write(begin.ops);
+    w.reconcile_sets(&StandbyReports::new());
     assert_eq!(exposed(&w), [""; 0]);
-    let keeper = w.store.service(S).unwrap().standbys[0].node;
+    let keeper = w.standbys()[0].node;
     w.node(keeper.0, |node| node.description.memory = 1 << 20);
     assert_eq!(exposed(&w), ["db", "dump"]);
     let found = status(&w.store, w.now);
     assert!(found.services[&S].slots[0].problem(Reason::StandbyUnfit).unwrap().text.contains("needs 2"));
-    w.store_service(|service| service.standbys[0].late = Some(Duration::from_secs(150)));
+    w.edit_sets(|set| set.standby.as_mut().unwrap().late = Some(Duration::from_secs(150)));
     assert!(!found.services[&S].has_failed() && status(&w.store, w.now).services[&S].has_failed());
 }

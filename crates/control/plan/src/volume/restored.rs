@@ -13,6 +13,7 @@ use skep_state::{Op, Store, Transaction, VolumeChanges};
 use skep_types::object::{Cluster, Node, NodeState, Service, Task};
 use skep_types::stamp::{ClaimedFiles, NodeVolume, Stamp};
 use skep_types::volume_record::VolumeRecord;
+use skep_types::volume_set::VolumeSet;
 use skep_types::{NodeId, ServiceId, Time};
 
 use super::locate::{generation, is_restored};
@@ -128,14 +129,13 @@ fn transaction(
         changes.put(record);
     }
     changes.add_to(&mut transaction);
-    for old in store.services() {
-        let mut service = Service { standbys: Vec::new(), volume_move: None, ..Service::clone(old) };
-        if required.contains(&service.id) {
-            service.spec.labels.insert(VOLUME_WAIT.to_owned(), "forever".to_owned());
-        }
-        if service != **old {
-            transaction.ops.push(Op::PutService(Box::new(service)));
-        }
+    for set in store.sets().filter(|set| set.standby.is_some() || set.volume_move.is_some()) {
+        transaction.put_set(VolumeSet { standby: None, volume_move: None, ..VolumeSet::clone(set) });
+    }
+    for old in required.iter().filter_map(|id| store.service(*id)) {
+        let mut service = Service::clone(old);
+        service.spec.labels.insert(VOLUME_WAIT.to_owned(), "forever".to_owned());
+        transaction.ops.push(Op::PutService(Box::new(service)));
     }
     transaction
 }

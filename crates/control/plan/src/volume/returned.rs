@@ -23,11 +23,9 @@ fn gone_since(store: &Store, holder: NodeId) -> Option<Time> {
 
 /// True if a standby or a move is about to make another node the holder. Until then, the returned files are the newest ones.
 fn is_on_its_way(store: &Store, name: &str) -> bool {
-    store.services_near_volume(name).any(|service| {
-        let moves = service.volume_move.as_ref().is_some_and(|state| !state.step.is_final());
-        let mut installing = service.standbys.iter().filter(|standby| standby.step == StandbyStep::Installing);
-        moves || installing.any(|standby| standby.volumes.iter().any(|volume| volume == name))
-    })
+    let is_it = |volumes: &[String]| volumes.iter().any(|volume| volume == name);
+    store.moves().any(|(_, state)| !state.step.is_final() && is_it(&state.volumes))
+        || store.standbys().any(|(_, standby)| standby.step == StandbyStep::Installing && is_it(&standby.volumes))
 }
 
 /// True if a node has the very files of a record. A node that has joined earlier would be a copy of the holder, with old files.

@@ -5,12 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use skep_options::volume::{is_required, recorded_names, requests_protection};
-use skep_options::{VOLUME_WAIT, main_service, shares_volumes};
+use skep_options::volume::{is_required, requests_protection};
+use skep_options::{VOLUME_WAIT, main_service};
 use skep_state::Store;
 use skep_types::object::{Node, Service, SlotKey, Task};
-use skep_types::spec::ContainerSpec;
-use skep_types::volume_record::MAX_SLOT;
 use skep_types::{NodeId, ServiceId};
 
 use crate::constraint::fits_all;
@@ -63,23 +61,17 @@ impl Ties {
     }
 }
 
-fn applying(store: &Store, service: &Service, container: &ContainerSpec, slot: u64) -> BTreeSet<String> {
-    let mut names = recorded_names(service, container, slot);
-    names.retain(|name| store.volume(name).is_none_or(|record| !record.apart.contains(&service.id)));
-    names
-}
-
 /// Returns the volumes whose records apply to the next task of a slot. Some may have no record yet.
 #[must_use]
 pub fn names(store: &Store, service: &Service, slot: u64) -> BTreeSet<String> {
-    applying(store, service, &service.spec.task.container, slot)
+    store.volume_names(service, slot)
 }
 
 /// Returns the volumes whose records apply to a task, including those of its group. A member without volumes only follows its main task.
 pub(crate) fn names_of(store: &Store, task: &Task) -> BTreeSet<String> {
     match store.service(task.service).zip(store.revision(task.service, task.revision)) {
         Some((service, spec)) if !task.pinned => {
-            let mut all = applying(store, service, &spec.container, task.slot);
+            let mut all = store.names_in(service, &spec.container, task.slot);
             if !all.is_empty() || main_service(&service.spec).is_none() {
                 all.extend(group::partners(store, service).into_iter().flat_map(|other| names(store, other, task.slot)));
             }
@@ -89,26 +81,9 @@ pub(crate) fn names_of(store: &Store, task: &Task) -> BTreeSet<String> {
     }
 }
 
-/// Returns the slots of a service that have or may get a task, those with a task that should be running first.
-pub(crate) fn slots(store: &Store, service: &Service) -> Vec<u64> {
-    let mut seen = BTreeSet::new();
-    let tasks = store.tasks_of_service(service.id).take_while(|task| !task.pinned && task.slot <= MAX_SLOT);
-    let desired = tasks.filter(|task| task.is_desired()).map(|task| task.slot);
-    let next = if service.spec.mode.is_job() { 0..=0 } else { 1..=service.spec.mode.replicas().clamp(1, MAX_SLOT) };
-    desired.chain(next).chain(service.volume_nodes.iter().map(|(slot, _)| *slot)).filter(|slot| seen.insert(*slot)).collect()
-}
-
 /// Returns the users of a volume, except for one service.
 pub(crate) fn other_users(store: &Store, name: &str, except: Option<ServiceId>) -> Vec<User> {
-    let services: BTreeMap<ServiceId, &Arc<Service>> =
-        store.services_near_volume(name).filter(|service| Some(service.id) != except).map(|s| (s.id, s)).collect();
-    let mut users = Vec::new();
-    for service in services.into_values() {
-        let max = if shares_volumes(&service.spec.labels) { usize::MAX } else { 1 };
-        let slots = slots(store, service).into_iter().filter(|slot| names(store, service, *slot).contains(name));
-        users.extend(slots.take(max).map(|slot| User { service: Arc::clone(service), slot }));
-    }
-    users
+    store.volume_users(name, except).into_iter().map(|(service, slot)| User { service: Arc::clone(service), slot }).collect()
 }
 
 /// Returns the users of a volume.

@@ -25,7 +25,7 @@ const AFTERMATH: Duration = Duration::from_secs(30);
 /// Time in which the old task of a start-first update stops after the new one has begun to run.
 const STOP: Duration = Duration::from_secs(15);
 
-type Finding = (Invariant, String);
+pub(super) type Finding = (Invariant, String);
 
 #[derive(Debug)]
 struct Row {
@@ -134,8 +134,8 @@ impl Ledger {
     /// Notes what the managers report, and whether they may give up the newest files.
     pub(super) fn observe(&mut self, world: &World, store: &Store) -> Result<(), Finding> {
         let now = world.now();
-        self.failovers.extend(store.services().flat_map(|service| &service.failovers).map(|found| (found.id, found.clone())));
-        let mut moves = store.moving().filter_map(|service| service.volume_move.as_deref());
+        self.failovers.extend(store.sets().flat_map(|set| &set.failovers).map(|found| (found.id, found.clone())));
+        let mut moves = store.moves().map(|(_, state)| state);
         self.is_restoring = moves.any(|state| state.restore.is_some() && state.step < MoveStep::Switched);
         let spec = store.service_by_name(DATABASE).map(|service| &service.spec);
         if !spec.is_some_and(|spec| protects(&spec.labels)) {

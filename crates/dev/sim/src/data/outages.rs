@@ -5,7 +5,7 @@ use std::time::Duration;
 use skep_types::object::DaemonStop;
 use skep_types::spec::Role;
 
-use super::{DATABASE, Outage, Scene, Target};
+use super::{Outage, Scene, Target};
 use crate::check::Invariant;
 use crate::disks::Disk;
 use crate::run::apply_event;
@@ -27,7 +27,7 @@ impl Scene {
         let newest = self.ledger().newest.values().next().copied();
         let holder = newest.map_or(0, |newest| newest.host);
         let other = |which: usize| (holder + 1 + which % (world.hosts.len() - 1)) % world.hosts.len();
-        let standby = || world.host_of(world.leader()?.store().service_by_name(DATABASE)?.standbys.first()?.node);
+        let standby = || world.host_of(world.leader()?.store().standbys().next()?.1.node);
         match target {
             Target::Holder => holder,
             Target::Standby => standby().unwrap_or(other(0)),

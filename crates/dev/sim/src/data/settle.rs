@@ -48,7 +48,7 @@ enum State {
 impl User {
     fn state_of(&self, store: &Store, service: &Service) -> State {
         let (name, now) = (&service.spec.name, self.scene.world.now());
-        if let Some(state) = service.volume_move.as_ref().filter(|state| !state.step.is_final()) {
+        if let Some((_, state)) = store.moves().find(|(_, state)| !state.step.is_final()) {
             return State::Changing(format!("the move of {name} is in the step {:?}", state.step));
         }
         let tasks: Vec<&Arc<Task>> = store.tasks_of_service(service.id).filter(|task| task.is_desired()).collect();

@@ -25,6 +25,7 @@ impl Situation {
             let reports = store.nodes_with_volume(name);
             lines.extend(reports.map(|(node, volume)| format!("{name} on {}: {volume:?}", store.node_name(node.id))));
         }
+        lines.extend(store.sets().map(|set| format!("set {:?}: {:?}, {:?}", set.volumes, set.standby, set.volume_move)));
         lines.difference(&self.0).for_each(|line| tracing::debug!("sim: {line}"));
         self.0 = lines;
     }

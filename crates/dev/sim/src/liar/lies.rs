@@ -79,7 +79,7 @@ impl Lies<'_> {
         let origin = self.one(&[claim.files.origin().unwrap_or_default(), OriginId(7)]);
         let any = self.number();
         let generation = self.one(&[claim.generation, claim.generation.saturating_add(1), any]);
-        let installed = self.store.with_standbys().flat_map(|service| &service.standbys).next().map(|standby| standby.id);
+        let installed = self.store.standbys().next().map(|(_, standby)| standby.id);
         self.rng.chance(800).then_some(VolumeFiles { stamp: Stamp { origin, generation }, installed })
     }
 
@@ -237,7 +237,7 @@ impl Lies<'_> {
             let (size, sent, damaged_packs) = (self.number(), self.number(), self.number());
             report.backups.push(StoredBackup { volume, time, origin: OriginId(7), size, sent, damaged_packs, errors });
         }
-        let standbys = store.with_standbys().flat_map(|service| &service.standbys).map(|standby| (standby.id, standby.version));
+        let standbys = store.standbys().map(|(_, standby)| (standby.id, standby.version));
         for (id, version) in standbys.chain([(MoveId(7), 0)]) {
             report.standbys.push(StandbyReport {
                 unheard: None,

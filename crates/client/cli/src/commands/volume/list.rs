@@ -60,7 +60,7 @@ fn rows(all: &AllCopies, services: &[&Value], folds: bool) -> Vec<Value> {
                 .or_else(|| last_backup(volume, &id, services, &all.records))
                 .unwrap_or_default()
                 .into();
-            // The node knows only the service that stores the standby, and none that sleeps or is stopped.
+            // The node knows only one service of a standby, and none that sleeps or is stopped.
             let lacks_users = volume.standby.is_some() || (*files == Files::Current && volume.services.is_empty());
             if lacks_users && let Some(record) = all.records.get(&volume.name) {
                 row["Services"] = record.services.join(", ").into();

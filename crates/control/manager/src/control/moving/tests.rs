@@ -5,6 +5,8 @@ use skep_types::object::NodeState;
 use skep_types::spec::{Availability, Mount, Role, ServiceMode, ServiceSpec};
 use skep_types::{TaskId, Time};
 
+use skep_state::Op;
+
 use super::*;
 
 const S: ServiceId = ServiceId(1);
@@ -105,5 +107,5 @@ fn volume_moves_alone_to_the_node_with_the_other_volume_of_its_service() {
     }
     store.apply(2, &Transaction::new(Time(2), vec![], ops)).unwrap();
     let found = find(&store, "log", None, &node(1), false).unwrap_or_else(|e| panic!("{e}"));
-    assert_eq!((found.service.id, found.from, found.volumes), (ServiceId(2), NodeId(2), vec!["log".to_owned()]));
+    assert_eq!((found.first.unwrap().service.id, found.from, found.volumes), (ServiceId(2), NodeId(2), vec!["log".to_owned()]));
 }

@@ -43,9 +43,7 @@ fn standby_takes_over_from_a_failed_disk_which_gets_no_copy() {
     let standby = swarm.standby();
     let (store, now) = (swarm.0.store.clone(), swarm.0.now);
     assert_eq!(standby::primary_state(&store, &standby, now), standby::PrimaryState::Lost);
-    let transaction = standby::advance(&store, store.service(S).unwrap(), &StandbyReports::new(), now, &mut || 1).unwrap();
-    swarm.0.index += 1;
-    swarm.0.apply(&transaction);
+    swarm.0.reconcile_sets(&StandbyReports::new());
     let task = swarm.task(S);
     swarm.0.report(&task, TaskState::Failed);
     swarm.request(StepRequest::TakeOver, 9);

@@ -5,19 +5,17 @@ use super::*;
 #[test]
 fn frozen_container_continues_only_with_the_files_in_use() {
     type Absence = fn(&mut Swarm);
-    let without_standby: Absence = |swarm| {
-        let service = Service { standbys: Vec::new(), ..Service::clone(swarm.0.store.service(S).unwrap()) };
-        swarm.0.write(vec![Op::PutService(Box::new(service))]);
-    };
+    let without_standby: Absence = |swarm| swarm.0.edit_sets(|set| (set.standby, set.failovers) = (None, Vec::new()));
     let removal: Absence = |swarm| swarm.remove(S);
     let failover: Absence = |swarm| swarm.fail_over(3);
     let creation: Absence = |swarm| swarm.create(OTHER, spec("db", &["pg"], &[STANDBY]));
-    let cases: [(&[Absence], bool); 5] = [
+    let cases: [(&[Absence], bool); 6] = [
         (&[without_standby], true),
-        (&[removal], true),
-        (&[removal, creation], true),
+        (&[removal, without_standby], true),
+        (&[removal, without_standby, creation], true),
         (&[failover, removal], false),
-        (&[failover, removal, creation], false),
+        (&[failover, removal, without_standby], false),
+        (&[failover, removal, without_standby, creation], false),
     ];
     for (case, (meanwhile, continues)) in cases.into_iter().enumerate() {
         let (mut swarm, home) = Swarm::database(STANDBY);

@@ -78,7 +78,7 @@ fn standby_avoids_the_node_where_another_service_has_a_volume_of_its_name() {
         db.labels = spec("", &[], &[STANDBY]).labels;
     });
     swarm.follow_standbys(&StandbyReports::new());
-    assert_eq!(swarm.0.store.service(S).unwrap().standbys, []);
+    assert_eq!(swarm.0.standbys(), []);
 
     swarm.0.update(|db| db.task.placement.constraints.clear());
     swarm.settle();
@@ -90,7 +90,7 @@ fn standby_avoids_the_node_where_another_service_has_a_volume_of_its_name() {
     changes.add_to(&mut transaction);
     swarm.commit(Some(transaction));
     swarm.follow_standbys(&StandbyReports::new());
-    assert_eq!(swarm.0.store.service(S).unwrap().standbys, []);
+    assert_eq!(swarm.0.standbys(), []);
 }
 
 #[test]

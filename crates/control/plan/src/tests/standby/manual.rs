@@ -19,7 +19,7 @@ impl Testbed {
     }
 
     /// Lets the node of the standby report a complete copy, until nothing changes.
-    fn report_copy(&mut self) {
+    pub(super) fn report_copy(&mut self) {
         for _ in 0..3 {
             let Standby { id, version, node, .. } = self.standby();
             let report = StandbyReport { id, version, copy: Some(CopyAge::default()), ..StandbyReport::default() };
@@ -29,7 +29,14 @@ impl Testbed {
 
     /// A database without labels that is tied to node 1, where it also mounts a directory.
     fn tied() -> Self {
+        let mut w = Self::tied_with(|_| {});
+        w.report_copy();
+        w
+    }
+
+    pub(super) fn tied_with(prepare: fn(&mut Self)) -> Self {
         let mut w = Self::new(3);
+        prepare(&mut w);
         (1..=3).for_each(|id| w.node(id, |n| n.addr = Some([10, 9, 0, id as u8].into())));
         w.service(1, |spec| {
             with_standby(spec, "pg");
@@ -42,19 +49,30 @@ impl Testbed {
         });
         w.protect();
         w.follow(&StandbyReports::new());
-        w.report_copy();
         w
     }
 
-    /// Lets the primary report the files of the volume, and stops the service.
-    fn stop_with_files(&mut self) {
-        let holder = self.store.volume("pg").unwrap().holder;
+    /// Lets the holder of a volume report its files.
+    pub(super) fn report_files(&mut self, name: &str) {
+        let holder = self.store.volume(name).unwrap().holder;
         self.node(holder.0, |node| {
             let files = Some(VolumeFiles { stamp: Stamp { origin: skep_types::OriginId(7), generation: 1 }, installed: None });
             let volume = NodeVolume { files, ..NodeVolume::default() };
-            node.description.volumes.get_or_insert_default().by_name.insert("pg".into(), volume);
+            node.description.volumes.get_or_insert_default().by_name.insert(name.into(), volume);
         });
         self.settle();
+    }
+
+    /// Lets the holder of a volume report that a user has removed it.
+    pub(super) fn discard_files(&mut self, name: &str) {
+        self.node(self.store.volume(name).unwrap().holder.0, |node| {
+            let volume = node.description.volumes.as_mut().unwrap().by_name.get_mut(name).unwrap();
+            volume.discarded = volume.files.take();
+        });
+    }
+
+    fn stop_with_files(&mut self) {
+        self.report_files("pg");
         self.scale_protected(0);
     }
 
@@ -90,10 +108,10 @@ fn tied_service_continues_on_its_standby_only_on_request() {
         let waiting = crate::moving::desired_task(&w.store, w.store.service(S).unwrap(), 1).unwrap();
         assert_eq!(waiting.remedies()[0], Remedy::UseStandby { volume: "pg".into(), node: old.node });
 
-        let mut service = Service::clone(w.store.service(S).unwrap());
-        enter(&mut service.standbys[0], StandbyStep::TakingOver, w.now);
-        service.standbys[0].accepted_age = Some(Duration::from_secs(3600));
-        w.write(vec![Op::PutService(Box::new(service))]);
+        let mut ordered = w.standby();
+        enter(&mut ordered, StandbyStep::TakingOver, w.now);
+        ordered.accepted_age = Some(Duration::from_secs(3600));
+        w.edit_sets(|set| set.standby = Some(ordered.clone()));
         w.request(old.node, StepRequest::TakeOver, 600);
         w.request(old.node, StepRequest::Switch, 600);
         w.pass(10);
@@ -114,12 +132,8 @@ fn standby_of_a_tied_service_is_outdated_while_its_node_is_down() {
 fn label_of_another_service_keeps_its_failover() {
     let mut w = Testbed::tied();
     let old = w.standby();
-    w.add_other();
-    let other = w.store.service(OTHER).unwrap();
-    assert_eq!((w.standbys(), other.standbys[0].id), (vec![], old.id));
-    let next = advance(&w.store, other, &StandbyReports::new(), w.now, &mut || 0).unwrap();
-    w.write(next.ops);
-    let standby = &w.store.service(OTHER).unwrap().standbys[0];
+    w.add(OTHER, &["pg"], |_| {});
+    let standby = w.standby();
     assert_eq!((standby.id, standby.step, standby.is_manual), (old.id, StandbyStep::Outdated, false));
 }
 
@@ -134,9 +148,8 @@ fn sidecar_does_not_take_the_volume_of_a_tied_service_away() {
     w.protect();
     w.follow(&StandbyReports::new());
     w.mark(old.primary, NodeState::Down);
-    let other = w.store.service(OTHER).unwrap();
-    assert_eq!(other.standbys, std::slice::from_ref(&old));
-    assert!(advance(&w.store, other, &StandbyReports::new(), w.now, &mut || 0).is_none());
+    w.follow(&StandbyReports::new());
+    assert_eq!(w.standbys(), std::slice::from_ref(&old));
     let waiting = crate::moving::desired_task(&w.store, w.store.service(S).unwrap(), 1).unwrap();
     assert_eq!(waiting.remedies(), [Remedy::UseStandby { volume: "pg".into(), node: old.node }]);
 }
@@ -202,19 +215,18 @@ fn stopped_service_gets_a_new_standby_until_its_volume_is_removed() {
     w.pass(601);
     (0..2).for_each(|_| w.follow(&StandbyReports::new()));
     assert!(w.standby().node != old.node && w.standby().is_manual);
-    w.node(old.primary.0, |node| {
-        let volume = node.description.volumes.as_mut().unwrap().by_name.get_mut("pg").unwrap();
-        volume.discarded = volume.files.take();
-    });
+    w.discard_files("pg");
     (0..2).for_each(|_| w.follow(&StandbyReports::new()));
     assert_eq!(w.standbys(), []);
 }
 
 #[test]
-fn manager_of_the_previous_release_gets_no_manual_standby() {
+fn end_of_the_protection_ends_the_standby_of_a_removed_service() {
     let mut w = Testbed::tied();
-    w.node(3, |node| (node.role, node.description.form) = (Role::Manager, skep_types::migrations::PREVIOUS.objects));
-    w.protect();
+    w.report_files("pg");
+    w.remove(S);
+    assert_eq!(w.standbys().len(), 1);
+    w.write(vec![Op::PutCluster(Box::new(cluster()))]);
     w.follow(&StandbyReports::new());
     assert_eq!(w.standbys(), []);
 }

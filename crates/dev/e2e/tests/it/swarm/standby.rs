@@ -37,13 +37,17 @@ impl Database {
         let db = Self(Testbed::swarm_with_defaults(3, 1));
         // The workers get it from there.
         db.load_on("manager", images::archive(&images::busybox()?, "busybox:latest"));
+        db.create(interval);
+        Some(db)
+    }
+
+    fn create(&self, interval: &str) {
         // Other tests keep the disk busy.
         let labels = format!("-l skep.volume.copies=2 -l skep.volume.freeze=20s -l skep.volume.interval={interval}");
         let options = "--stop-grace-period 0s --restart-delay 0s --constraint node.role==worker -p 7000:7000";
         let line =
             format!("service create -d --name db {labels} {options} --mount src=a,dst=/a --mount src=b,dst=/b busybox sh -c");
-        let _ = db.docker("manager", &line.split(' ').chain([PROGRAM]).collect::<Vec<_>>()).ok();
-        Some(db)
+        let _ = self.docker("manager", &line.split(' ').chain([PROGRAM]).collect::<Vec<_>>()).ok();
     }
 
     fn run(&self, line: &str) -> Run {
@@ -353,7 +357,7 @@ fn standby_gets_all_of_a_direct_write_that_outlasts_a_pass() {
 }
 
 #[test]
-fn list_of_problems_shows_a_standby_that_another_service_stores() {
+fn list_of_problems_shows_the_standby_of_a_shared_volume() {
     needs!();
     let Some(db) = Database::start("2s") else { return skip("needs the static busybox") };
     let [_, second] = db.await_standby("current");
@@ -461,4 +465,42 @@ fn stopped_service_keeps_a_copy_with_its_last_changes() {
     db.await_why(&format!("skep volume use a {second} --accept-age"));
     let _ = db.run(&format!("volume use a {second} --accept-age any")).ok();
     assert_eq!(db.await_task(second), written);
+}
+
+#[test]
+fn removed_service_leaves_a_copy_with_its_last_changes() {
+    needs!();
+    let Some(db) = Database::start("1h") else { return skip("needs the static busybox") };
+    let [first, second] = db.await_standby("current");
+    db.await_lines(first, 5);
+    let _ = db.run("service rm db").ok();
+    wait("the end of the container", || that(db.d(first, "ps -q").ok().is_empty(), "it runs"));
+    let written = db.lines(first);
+    db.await_copy(second, written);
+    db.power_off(first);
+    db.create("1h");
+    db.await_why(&format!("skep volume use a {second} --accept-age"));
+    let _ = db.run(&format!("volume use a {second} --accept-age any")).ok();
+    assert_eq!(db.await_task(second), written);
+}
+
+#[test]
+fn volumes_of_a_removed_service_move_together_and_keep_a_standby_until_they_are_removed() {
+    needs!();
+    let Some(db) = Database::start("2s") else { return skip("needs the static busybox") };
+    let [first, _] = db.await_standby("current");
+    let _ = db.run("service rm db").ok();
+    wait("the end of the container", || that(db.d(first, "ps -q").ok().is_empty(), "it runs"));
+    let written = db.lines(first);
+    let _ = db.run("volume move a manager").ok();
+    assert_eq!(db.lines("manager"), written);
+    let standby = || {
+        let data = db.api("manager", "GET", "/skep/v1/swarm/data", None).unwrap_or_default();
+        let volumes = data["Volumes"].as_array().cloned().unwrap_or_default();
+        volumes.iter().map(|volume| volume["Standby"]["State"].clone()).collect::<Vec<_>>()
+    };
+    let has_copy = |host: &str| std::fs::read_dir(db.volumes(host).join(".standby")).is_ok_and(|mut all| all.next().is_some());
+    wait("the next standby", || that(has_copy("manager") && standby() == ["current"; 2], format!("{:?}", standby())));
+    let _ = db.run("volume rm --node manager a b").ok();
+    wait("the end of the standby", || that(!["manager", "worker1", "worker2"].into_iter().any(has_copy), "it remains"));
 }
