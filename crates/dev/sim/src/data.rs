@@ -5,6 +5,7 @@
 mod actions;
 mod ledger;
 mod outages;
+mod promises;
 mod settle;
 mod situation;
 mod user;
@@ -23,6 +24,7 @@ use crate::run::{form, simulated};
 use crate::schedule::Size;
 use crate::world::World;
 use ledger::Ledger;
+use promises::Promises;
 use situation::Situation;
 use skep_types::sync::lock;
 use user::User;
@@ -74,14 +76,16 @@ impl Scene {
 
     /// Lets the containers write and the daemons work on their standbys, until the simulation ends.
     async fn tick(self) {
-        let (world, mut situation) = (&self.world, Situation::default());
+        let (world, mut situation, mut promises) = (&self.world, Situation::default(), Promises::default());
         loop {
             tokio::time::sleep(TICK).await;
             if let Some(leader) = world.leader() {
                 situation.log(&leader.store());
             }
             let mut ledger = self.ledger();
-            let observed = world.leader().map_or(Ok(()), |leader| ledger.observe(world, &leader.store()));
+            let observed = world.leader().map_or(Ok(()), |leader| {
+                ledger.observe(world, &leader.store()).and_then(|()| promises.check(world, &leader.store(), ledger.calm_from()))
+            });
             let checked = observed.and_then(|()| {
                 let mut all = world.disks.lock();
                 ledger.check_backups(&all).and_then(|()| ledger.tick(&mut all, world.now()))

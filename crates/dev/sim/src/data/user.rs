@@ -6,10 +6,13 @@ use std::time::Duration;
 use skep_options::{VOLUME_SHARED, VOLUME_WAIT, backup, protect, standby};
 use skep_state::Store;
 use skep_types::control::{Code, ControlError, ControlRequest, ControlResponse};
+use skep_types::deploy::DeployRequest;
 use skep_types::file::{Bytes, FileKind, FileSpec};
+use skep_types::history::STACK_LABEL;
 use skep_types::moving::{MoveRequest, OrderState};
 use skep_types::restore::{BackupGoal, BackupRequest};
 use skep_types::spec::*;
+use skep_types::stack_plan::{StackGoal, StackService, StackSpec};
 use skep_types::stored_backup::Reading;
 
 use super::ledger::protects;
@@ -20,12 +23,16 @@ use crate::rng::Rng;
 /// The other users of the volumes.
 pub(super) const SECOND: &str = "second";
 const JOB: &str = "job";
+/// The stack of the database.
+const STACK: &str = "shop";
 /// Label of the nodes for the database.
 const LABEL: &str = "db";
 /// Time between two backups.
 const BACKUP_INTERVAL: Duration = Duration::from_secs(20);
 /// Time after which the user gives up a call, whose outcome is then unknown.
 const PATIENCE: Duration = Duration::from_secs(20);
+/// Time for which the user waits for the end of a cancelled deploy.
+const CANCELLATION: Duration = Duration::from_secs(60);
 /// Attempts for a change that other writes overtake.
 const ATTEMPTS: usize = 5;
 
@@ -40,6 +47,8 @@ pub(super) struct User {
     pub(super) rng: Rng,
     /// The user has run `skep protect`, and no service declines it.
     pub(super) is_protected: bool,
+    /// The user deploys and removes the database as a stack, and not as a single service.
+    has_stack: bool,
 }
 
 fn service(name: &str, volumes: &[&str]) -> ServiceSpec {
@@ -83,7 +92,9 @@ impl User {
             _ => None,
         };
         file.labels.extend(label.map(|(key, value)| (key.into(), value.into())));
-        Self { scene, file, images: 0, rng: Rng::new(seed), is_protected: seed.is_multiple_of(3) }
+        let has_stack = seed.is_multiple_of(2);
+        file.labels.extend(has_stack.then(|| (STACK_LABEL.into(), STACK.into())));
+        Self { scene, file, images: 0, rng: Rng::new(seed), is_protected: seed.is_multiple_of(3), has_stack }
     }
 
     /// Returns the tables of the leader.
@@ -189,7 +200,32 @@ impl User {
         .await
     }
 
+    /// Lets the managers plan the way to a goal, and starts its deploy. One that is still in progress is cancelled first.
+    async fn reach(&self, goal: StackGoal) -> Result<(), ControlError> {
+        let deploy = |request| self.call(ControlRequest::Deploy { stack: STACK.into(), request });
+        let is_running =
+            || self.store().is_some_and(|store| store.deploy(STACK).is_some_and(|last| !last.record.state.is_final()));
+        let end = self.scene.world.now().after(CANCELLATION);
+        if is_running() {
+            // It may have ended meanwhile.
+            let _ = deploy(DeployRequest::Cancel).await;
+        }
+        while is_running() && self.scene.world.now() < end {
+            tokio::time::sleep(TICK).await;
+        }
+        let unavailable = || ControlError::new(Code::Unavailable, "there is no leader");
+        let leader = self.scene.world.leader().ok_or_else(unavailable)?;
+        let plan =
+            tokio::time::timeout(PATIENCE, leader.plan_stack(STACK, &goal, false)).await.map_err(|_| unavailable())??;
+        let order = plan.order();
+        if order.services.is_empty() && order.removals.is_empty() { Ok(()) } else { deploy(DeployRequest::Start(order)).await }
+    }
+
     pub(super) async fn deploy(&self) -> Result<(), ControlError> {
+        if self.has_stack {
+            let database = StackService { spec: self.file.clone(), has_replicas: true, ..StackService::default() };
+            return self.reach(StackGoal::Files(StackSpec { services: vec![database], ..StackSpec::default() })).await;
+        }
         match self.has(DATABASE) {
             true => self.update(DATABASE, |spec| spec.clone_from(&self.file)).await,
             false => self.create(self.file.clone()).await,
@@ -328,6 +364,7 @@ impl User {
                 .await
             }
             Action::Prune(target) => return self.prune(scene.host(target)).await,
+            Action::Remove if self.has_stack => self.reach(StackGoal::Removed).await,
             Action::Remove => self.call(ControlRequest::RemoveService { target: DATABASE.into() }).await,
             Action::Deploy => self.deploy().await,
             Action::Pin(target) => self.constrain(format!("node.hostname==host{}", scene.host(target))).await,

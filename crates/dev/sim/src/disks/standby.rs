@@ -8,7 +8,7 @@ use skep_task::lease::{HEARTBEAT, LEASE, PrimaryLease, StandbyLease};
 use skep_types::standby::{CopyAge, StandbyDuty, StandbyOrders, StandbyReport, StandbyStep, StepRequest};
 use skep_types::{MoveId, Time};
 
-use super::{AllDisks, Disk, Volumes, uptime};
+use super::{AllDisks, Disk, Files, Volumes, uptime};
 use crate::world::World;
 
 /// Time that must remain of a lease for the start of a container.
@@ -48,6 +48,13 @@ pub(super) struct Roles {
 impl Disk {
     pub(crate) fn has_standbys(&self) -> bool {
         !self.duties.is_empty()
+    }
+
+    /// Returns the files of a volume in the copy of a standby, unless that has missed its interval.
+    pub(crate) fn recent_copy(&self, id: MoveId, name: &str, now: Time) -> Option<Files> {
+        let stored = self.duties.get(&id)?;
+        let (volumes, _) = stored.copy.as_ref().filter(|(_, time)| now.since(*time) <= stored.duty.times.interval + LEASE)?;
+        Some(volumes.get(name)?.files)
     }
 
     /// Begins the work for the stored duties that this daemon does not know yet.
