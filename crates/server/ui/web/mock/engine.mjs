@@ -86,6 +86,7 @@ export const routes = [
     const table = match[1][0].toUpperCase() + match[1].slice(1);
     const row = world.find(table, match[2]);
     if (!row) throw { status: 404, message: `${match[1].slice(0, -1)} ${match[2]} not found` };
+    if (row.Role === "manager") throw { status: 400, message: `node ${row.ID} must be demoted to worker before removal` };
     const user = [...world.tables.Services.values()].find((s) => s[table]?.includes(row.ID));
     if (user) throw { status: 400, message: `rpc error: code = InvalidArgument desc = ${match[1].slice(0, -1)} '${row.Name}' is in use by the following service: ${user.Name}` };
     world.remove(table, row.ID);

@@ -74,7 +74,7 @@ function scaleHistory() {
 }
 
 export function firstVolumes(world) {
-  return isShop(world) ? VOLUMES.map(([Name, node, service]) => ({ Name, NodeID: nodeId(world, node), Services: [service], Copies: [] })) : [];
+  return isShop(world) ? VOLUMES.map(([Name, node, service]) => ({ Name, NodeID: nodeId(world, node), Services: [service], Protected: true, Copies: [] })) : [];
 }
 
 function records({ world }) {

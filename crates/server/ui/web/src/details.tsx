@@ -14,4 +14,5 @@ export { ServiceScreen } from "./service/screen.tsx";
 export { Keys } from "./stacks/keys.tsx";
 export { StackScreen, StacksScreen } from "./stacks/screen.tsx";
 export { Drain } from "./volumes/drain.tsx";
+export { NodeChange, RemoveNode } from "./volumes/node.tsx";
 export { Volumes, VolumeScreen } from "./volumes/screen.tsx";

@@ -19,7 +19,7 @@ const { onlyNode, problems } = await load("core/problems.ts");
 const { sinceOf } = await load("core/summary.ts");
 const { plainError, shortError } = await load("core/errors.ts");
 const { lines } = await load("core/api.ts");
-const { leaving } = await load("volumes/leaving.ts");
+const { afterTakeovers, fate, leaving, losses, returns, standbysOn } = await load("volumes/leaving.ts");
 const { groups } = await load("cluster/groups.ts");
 const { cellAt, hit, layout } = await load("cluster/layout.ts");
 
@@ -138,6 +138,50 @@ test("a drain proposes a node for each volume, unless its task has none", () => 
   const found = (node) => leaving(node, records, forecast, (id) => id).map((one) => `${one.volume}>${one.to}${one.idle ? " idle" : ""}`);
   assert.deepEqual(found(from), ["pg-1>b", "pg-2>c", "pinned>", "pages>c idle", "unrecorded>b"]);
   assert.deepEqual(found({ ...from, State: "down" }), ["pg-1>", "pg-2>", "pinned>", "pages> idle", "unrecorded>"]);
+});
+
+test("a drain says what happens to each volume, and counts takeovers as moves", () => {
+  const from = { ID: "a", Name: "a", State: "ready" };
+  const users = { "pg-1": ["db"], "pg-2": ["db"], files: ["app", "cron"], cache: ["redis"], pinned: ["old"], blocked: ["mail"] };
+  const records = Object.entries(users).map(([Name, Services]) => ({ Name, NodeID: "a", Services }));
+  const standby = (Service, Slot, volume, more) => ({ Service, Slot, To: "b", Volumes: [volume], ...more });
+  const forecast = {
+    Waits: [["db", 1], ["db", 2], ["app", 1], ["cron", 1], ["mail", 1]].map(([Service, Slot]) => ({ Service, Slot, NeedsFiles: true })),
+    Moves: [{ Service: "redis", Slot: 1, From: "a", To: "c", Volumes: ["cache"] }],
+    Idle: [{ Service: "old", Volumes: ["pinned"], NeedsFiles: true }],
+    Standbys: [standby("db", 1, "pg-1", { FailsOver: true }), standby("db", 2, "pg-2"), standby("app", 1, "files", { FailsOver: true }), standby("mail", 1, "blocked", { Reason: "b is full" })],
+  };
+  const volumes = leaving(from, records, forecast, String);
+  assert.deepEqual(volumes.map((one) => fate(one, from, String)), [
+    "db stops, and its standby on b gets the last changes of pg-1 and takes over.",
+    "db stops, and its standby on b gets the last changes of pg-2 and takes over. It is not up to date, so that can take long.",
+    "app, cron stops, and its standby on b gets the last changes of files and takes over.",
+    "The files of cache stay on a. The next task of redis starts elsewhere without them.",
+    "The files of pinned stay on a. The next task of old waits for them.",
+    "The files of blocked stay on a. The next task of mail waits for them. No standby takes over: b is full.",
+  ]);
+  const { Moves, Waits } = afterTakeovers(from, forecast, volumes, String);
+  const tasks = (rows) => rows.map((row) => `${row.Service}.${row.Slot}`);
+  assert.deepEqual([tasks(Moves), tasks(Waits)], [["redis.1", "db.1", "app.1", "cron.1"], ["db.2", "mail.1"]]);
+});
+
+test("changes of a node name the volumes that it has, its standbys, and the directories that return", () => {
+  const node = { ID: "a", Name: "a" };
+  const volumes = [
+    { Name: "pg", NodeID: "a", Services: ["db"], Protected: true, Backup: { IsScheduled: true, Time: "1970-01-01T00:00:20Z" } },
+    { Name: "cache", NodeID: "a", Services: ["redis"] },
+    { Name: "old", NodeID: "a", Services: [] },
+    { Name: "up-1", Directory: "/srv/up", NodeID: "b", Services: ["files"], Copies: [{ NodeID: "a", IsDirectory: true }] },
+    { Name: "mail", NodeID: "b", Services: ["mail"], Copies: [{ NodeID: "a" }], Standby: { NodeID: "a" } },
+  ];
+  assert.deepEqual(losses(node, volumes, String, 200), [
+    "The swarm loses the current files of pg. Last backup: 3 min ago. db will wait for its files.",
+    "The swarm loses the current files of cache. Last backup: none. redis will run without its files.",
+    "The swarm loses the current files of old. Last backup: none.",
+  ]);
+  assert.deepEqual(returns(node, volumes, String), ["The managers may then bring /srv/up back from b to its directory on a. That briefly interrupts files."]);
+  assert.match(standbysOn(node, volumes).join(), /^a has the standby of mail\. /);
+  assert.deepEqual([losses, returns, standbysOn].flatMap((find) => find({ ID: "c" }, volumes, String, 200)), []);
 });
 
 test("a task that moves leaves its old node", () => {

@@ -200,7 +200,8 @@ test("a forecast is one sentence, and lists waiting tasks first", () => {
   const left = { Moves: [{ Service: "s", Slot: 1, From: "n1", To: "n2", Volumes: ["pg"] }] };
   assert.equal(summary(left), "1 task moves to 1 node; 1 task starts there without the files of its volumes.");
   assert.equal(details(left, { service: () => "db", node: (id) => id })[0].detail, "n1 → n2, without the files of pg");
-  assert.equal(summary({}), "No task moves, starts or stops.");
+  assert.equal(summary({}), "No task moves, starts or stops at once.");
+  assert.equal(summary({ Waits: [{ Service: "s", NeedsFiles: true }] }), "1 task will wait for the files of its volumes.");
   const names = { service: () => "web", node: (id) => id.toUpperCase() };
   assert.deepEqual(details(forecast, names), [{ kind: "waits", task: "web.2", detail: "no node has disk=ssd" }, { kind: "moves", task: "web.1", detail: "N1 → N2" }]);
 });

@@ -62,6 +62,8 @@ test("a drain first moves all volumes, also that of a sleeping service", async (
   await button(page, "Move and drain").click();
   await sees(page, "worker-5 was not drained: worker-6 has a volume import_files");
   assert.equal(availability(), "active");
+  await page.getByLabel(/aside for a day/).check();
+  await sees(page, "skep volume move --replace import_files worker-6");
 
   // So does a cancelled one.
   mock.world.holdsMoves = true;
@@ -91,6 +93,19 @@ test("a drain whose dialog is closed during a move leaves the node active", asyn
   await sees(page, "worker-5 was not drained. The managers finish the move that has begun.");
   assert.equal(mock.world.find("Nodes", "worker-5").Availability, "active");
   assert.equal(mock.world.requests.length, 1);
+  await close();
+});
+
+test("the removal of a manager names its volumes, and demotes it first", async () => {
+  const { page, mock, quiet, close } = await open({ path: "/ui/nodes/worker-3" });
+  mock.world.set("Nodes", { ...mock.world.find("Nodes", "worker-3"), Role: "manager" });
+  await sees(page, /^manager · /);
+  await button(page, "Remove…").click();
+  await sees(page, "The swarm loses the current files of grafana_data. Last backup: none. monitor_grafana will wait for its files.");
+  await page.getByLabel("Type worker-3 to confirm").fill("worker-3");
+  await button(page, "Demote and remove").click();
+  await sees(page, "worker-3 is removed.");
+  quiet();
   await close();
 });
 

@@ -39,10 +39,14 @@ export function Preview({ request }: { request: object | undefined }) {
   if (!key) return null;
   if (state.error) return <p class="d-forecast faint">{state.error}</p>;
   if (!state.forecast) return <p class="d-forecast faint" aria-busy="true">Computing what will happen…</p>;
-  const lines = details(state.forecast, names);
+  return <Effects forecast={state.forecast} isOld={state.for !== key} />;
+}
+
+export function Effects({ forecast, isOld }: { forecast: Forecast; isOld?: boolean }) {
+  const lines = details(forecast, names);
   return (
-    <div class={state.for === key ? "d-forecast" : "d-forecast d-old"} role="status">
-      <p>{summary(state.forecast)}</p>
+    <div class={isOld ? "d-forecast d-old" : "d-forecast"} role="status">
+      <p>{summary(forecast)}</p>
       {lines.length > 0 && (
         <ul tabIndex={0} aria-label="Tasks">
           {lines.slice(0, MAX_LINES).map((l, i) => (

@@ -9,7 +9,7 @@ import { mayChange } from "../core/session.ts";
 import { store } from "../core/store.ts";
 import { bad, ended, kindOf, SEVERITY, sinceOf, taskName, wanted, WORDS } from "../core/summary.ts";
 import { href, param, setParams } from "../core/url.ts";
-import { removeNode, setAvailability } from "../actions/node.tsx";
+import { removeNode, setAvailability, TEXTS } from "../actions/node.tsx";
 import { NodeLoad } from "../charts/load.tsx";
 import { Ago } from "../parts/ago.tsx";
 import { List, type Column } from "../parts/list.tsx";
@@ -95,10 +95,9 @@ function Note({ node }: { node: Node }) {
 
 function Buttons({ node }: { node: Node }) {
   const others = (["active", "pause", "drain"] as const).filter((a) => a !== node.Availability);
-  const labels = { active: "Activate", pause: "Pause", drain: "Drain" };
   return (
     <span class="buttons d-below">
-      {others.map((a) => <button type="button" key={a} onClick={() => setAvailability(node, a)}>{labels[a]}…</button>)}
+      {others.map((a) => <button type="button" key={a} onClick={() => setAvailability(node, a)}>{TEXTS[a].label}…</button>)}
       {node.State !== "ready" && <button type="button" onClick={() => removeNode(node)}>Remove…</button>}
     </span>
   );

@@ -12,8 +12,8 @@ export interface VolumeRecord {
   Copies?: { NodeID: string; IsDirectory?: boolean }[];
   /** For a directory of a host that is a volume: its path on the holder, or else on the node to which it can move back. */
   Directory?: string;
-  /** The holder has other files than the recorded ones, or none. */
-  Missing?: boolean;
+  /** Its services do not start without its files. */
+  Protected?: boolean;
 }
 
 /** Response of `GET /skep/v1/recovery`. */

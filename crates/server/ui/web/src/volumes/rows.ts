@@ -11,7 +11,8 @@ export function useVolumes(): Polled<Volume[]> {
   const [data, services] = [useData(), useServices()];
   const records = usePolled<VolumeRecord[]>(isAdmin() ? "/skep/v1/swarm-volumes" : undefined);
   const value = useMemo(() => data.value && volumesOf(data.value, records.value ?? [], services.value ?? [], now()), [data.value, records.value, services.value]);
-  return { value, error: data.error ?? records.error ?? services.error ?? "" };
+  // Without its record, a volume would seem to have no directory, and services that do not wait for it.
+  return { value: isAdmin() && !records.value && !records.error ? undefined : value, error: data.error ?? records.error ?? services.error ?? "" };
 }
 
 export const useProtection = () => usePolled<Protection>("/skep/v1/recovery", { read: get, pause: 2_000, isSmall: true });

@@ -33,7 +33,7 @@ const Standby = ({ volume: v }: { volume: Volume }) => (v.Standby ? <Words state
 const Users = ({ volume: v }: { volume: Volume }) => (
   v.Services.length > 0 ? <>{v.Services.map((name, i) => <span key={name}>{i > 0 && ", "}<a href={href("services", name)}>{name}</a></span>)}</> : <span class="faint">no service</span>
 );
-const Holder = ({ volume: v }: { volume: Volume }) => (v.move ? <Words state={{ kind: "starting", text: step(v.move, nodeName) }} /> : v.kind === "lost" || v.Missing ? <Words state={v} /> : <>{holder(v)}</>);
+const Holder = ({ volume: v }: { volume: Volume }) => (v.move ? <Words state={{ kind: "starting", text: step(v.move, nodeName) }} /> : v.kind === "lost" || v.Problems[0]?.Reason === "files-missing" ? <Words state={v} /> : <>{holder(v)}</>);
 
 const COLUMNS: Column<Volume>[] = [
   { id: "state", title: "", width: "16px", cell: (v) => <Mark kind={v.kind} label={stateWord(v)} />, sort: (v) => SEVERITY.indexOf(v.kind) },
