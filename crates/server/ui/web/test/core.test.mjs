@@ -232,6 +232,12 @@ test("a task that cannot be placed waits since its creation, not since the lates
   assert.match(problems(s, 200)[0].text, /has waited for 2 min/);
 });
 
+test("a slot that waits shows the managers' reason, not its earlier failure", () => {
+  const failed = task("t2", { ID: "old", State: "failed", Desired: "shutdown", Err: "exit 137" });
+  const s = store([task("t1"), failed, task("t2", { State: "pending", Node: undefined, Err: "its volume was on a removed node" })]);
+  assert.match(problems(s, 200)[0].text, /has waited for .*: its volume was on a removed node/);
+});
+
 test("error texts have no words of protocols, and short ones name the cause", () => {
   const lookup = "registry r.example did not answer; the next attempt is possible in 25 s: look up manifest of r.example/a:1: Get \"https://r.example/v2/\": dial tcp: lookup r.example: no such host; check the name";
   assert.equal(shortError(lookup), "cannot find the host r.example");

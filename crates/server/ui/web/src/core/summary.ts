@@ -78,7 +78,8 @@ export function summarize(service: Service | undefined, tasks: Iterable<Task>, n
   };
   const serving = new Set<string>();
   const slots = new Set<string>();
-  const failures: Task[] = [];
+  const blocked = new Set<string>();
+  let failures: Task[] = [];
   const update = service?.Update;
   const updating = /^(rollback_)?(updating|started|paused)$/.test(update?.State ?? "");
   let done = 0;
@@ -93,10 +94,13 @@ export function summarize(service: Service | undefined, tasks: Iterable<Task>, n
       if (!task.Image && (task.Since ?? 0) >= (update?.Started ?? 0)) done += 1;
     } else if (wanted(task) && task.State === "pending") {
       out.waiting += 1;
+      if (task.Err) blocked.add(slotOf(task));
       out.reason ||= task.Err ?? "";
       out.since = Math.min(out.since || Infinity, task.Created ?? task.Since ?? 0);
     }
   }
+  // The managers' reason why a slot waits is newer than its failures.
+  failures = failures.filter((task) => !blocked.has(slotOf(task)));
   out.running = serving.size;
   out.target = mode.startsWith("global") ? slots.size : (service?.Replicas ?? 0);
   for (const task of failures) {
