@@ -83,7 +83,7 @@ function records({ world }) {
 
 function data({ world }) {
   const problem = (Reason, Verdict, Text) => ({ Object: "", Reason, Verdict, Text, Remedy: "" });
-  const scheduled = (Name, { Time, Size }, more) => ({ Name, To: BACKUP["skep.backup.to"], IsScheduled: true, Time, Size, ...more });
+  const scheduled = (Name, { Time, Size }, more) => ({ Name, To: BACKUP["skep.backup.to"], IsScheduled: world.volumes.some((v) => v.Name === Name && v.Services.length > 0), Time, Size, ...more });
   const backups = {
     shop_pgdata: scheduled("shop_pgdata", world.lastBackup ?? BACKUPS.at(-1), { Next: at(13 * HOUR), Check: world.check }),
     blog_data: scheduled("blog_data", { Time: at(-59 * HOUR), Size: 3e8 }, { Problem: problem("backup-failed", "failed", `the backup of blog_data failed: the bucket is full ${MARKUP}`) }),
@@ -126,17 +126,20 @@ function move({ world, match, body }) {
 }
 
 function backups({ world, match: [, volume, work], body }) {
-  const NodeID = body.Node || records({ world }).find((r) => r.Name === volume).NodeID;
-  const answer = { NodeID, Hostname: world.find("Nodes", NodeID).Name, Services: [{ Name: "shop_db", HasTask: true }] };
-  if (work === "list") return { ...answer, Backups: BACKUPS };
+  const record = records({ world }).find((r) => r.Name === volume);
+  const NodeID = body.Node || record.NodeID;
+  const checked = BACKUPS.with(0, { ...BACKUPS[0], Damage: "a pack is missing" });
+  const answer = { NodeID, Hostname: world.find("Nodes", NodeID).Name, Services: record.Services.map((Name) => ({ Name, HasTask: true })) };
+  if (work === "list") return { ...answer, Backups: world.check ? checked : BACKUPS };
   if (work === "make" && volume === "blog_data") throw { status: 409, message: `blog_data is not backed up: the bucket is full ${MARKUP}` };
   if (work === "make") return { ...answer, Backups: [(world.lastBackup = { Volume: volume, Time: at(0), Size: 1e10, Sent: 4e7 })] };
   if (work === "check") {
     world.check = { Time: at(0), Backups: 3, Damaged: 1 };
-    return { ...answer, Backups: BACKUPS.with(0, { ...BACKUPS[0], Damage: "a pack is missing" }) };
+    return { ...answer, Backups: checked };
   }
   if (work === "choose") return { ...answer, Backups: BACKUPS.filter((b) => Math.floor(Date.parse(b.Time) / 1000) <= (body.Until ?? Infinity)).slice(-1) };
-  world.requests.push({ restore: volume, ...body });
+  world.requests.push({ [work]: volume, ...body });
+  if (work === "to-volume") return { ...answer, Backups: [] };
   return { ...answer, ID: begin(world, volume, NodeID, true).ID, Backups: [] };
 }
 
@@ -155,7 +158,7 @@ export const routes = [
   ["GET", /^\/skep\/v1\/swarm-volumes$/, forAdmins(records)],
   ["GET", /^\/skep\/v1\/swarm\/data$/, data],
   ["GET", /^\/skep\/v1\/swarm\/failures$/, failures],
-  ["POST", /^\/skep\/v1\/swarm-backups\/([^/]+)\/(list|choose|restore|make|check)$/, backups],
+  ["POST", /^\/skep\/v1\/swarm-backups\/([^/]+)\/(list|choose|restore|to-volume|make|check)$/, backups],
   ["GET", /^\/skep\/v1\/entry\/logs$/, forAdmins(requests)],
   ["GET", /^\/skep\/v1\/services\/[^/]+\/scale-history$/, scaleHistory],
   ["POST", MOVE, move],

@@ -136,6 +136,23 @@ test("a restore sends the backup of its question, and a move replaces files only
   await close();
 });
 
+test("the directory of a removed stack is restored, under the name that the user knows", async () => {
+  const { page, mock, quiet, close } = await open({ path: "/ui/volumes/shop_pgdata" });
+  Object.assign(mock.world.volumes[0], { Services: [], Directory: "/srv/shop/uploads" });
+  await sees(page, "11 h ago, ended");
+  await page.getByRole("heading", { name: "/srv/shop/uploads" }).waitFor();
+  await button(page, "Restore…").click();
+  await sees(page, "/srv/shop/uploads on worker-5 gets the files of");
+  assert.equal(await page.getByText("which has the volume").count(), 0, "only the managers know the default node");
+  await page.getByLabel("Type uploads to confirm").fill("uploads");
+  await button(page, "Restore").click();
+  await sees(page, "shop_pgdata: restored on worker-5.");
+  const [request] = mock.world.requests;
+  assert.deepEqual([request["to-volume"], request.Node, request.Origin], ["shop_pgdata", id(mock, "worker-5"), "origin1"]);
+  quiet();
+  await close();
+});
+
 test("a backup and a check report their results, also after their dialog is closed", async () => {
   const { page, mock, quiet, close } = await open({ path: "/ui/volumes/shop_pgdata" });
   await button(page, "Check…").click();
@@ -143,6 +160,10 @@ test("a backup and a check report their results, also after their dialog is clos
   await sees(page, /1 of 3 backups damaged. The backup of .*: a pack is missing/);
   await button(page, "Cancel").click();
   await sees(page, "ago: 1 of 3 backups damaged");
+  await button(page, "Restore…").click();
+  await page.getByLabel(/^Backup/).selectOption(await page.locator("option", { hasText: "damaged" }).getAttribute("value"));
+  await sees(page, "This backup is damaged: a pack is missing.");
+  await button(page, "Cancel").click();
 
   await button(page, "Back up…").click();
   await sees(page, "kept for at least a week");

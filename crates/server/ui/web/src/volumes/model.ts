@@ -29,6 +29,9 @@ export interface Protection {
 /** Users know a directory by its path, not by the name of its volume. The end of a path tells it from others. */
 export const volumeTitle = (volume: VolumeRecord) => volume.Directory?.replace(/^.{12,}((\/[^/]+){2})$/, "…$1") ?? volume.Name;
 
+/** The name that a user types to confirm a change. */
+export const shortName = (volume: VolumeRecord) => volume.Directory?.split("/").at(-1) || volume.Name;
+
 export interface State {
   kind: Kind;
   text: string;

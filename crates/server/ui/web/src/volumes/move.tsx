@@ -10,11 +10,11 @@ import { nodeName } from "../service/traits.tsx";
 import { NodeChoice, Permissions, permits, type Flag } from "./fields.tsx";
 import { movePath, Progress, useFollower } from "./follow.tsx";
 import { targets } from "./leaving.ts";
-import { step, type Volume } from "./model.ts";
+import { step, volumeTitle, type Volume } from "./model.ts";
 
 /** `node` is chosen in advance. */
 export function moveVolume(volume: Volume, node = ""): void {
-  openDialog(`Move ${volume.Name}`, (close) => <MoveDialog volume={volume} node={node} close={close} />);
+  openDialog(`Move ${volumeTitle(volume)}`, (close) => <MoveDialog volume={volume} node={node} close={close} />);
 }
 
 function MoveDialog({ volume, node, close }: { volume: Volume; node: string; close: () => void }) {
@@ -37,7 +37,7 @@ function MoveDialog({ volume, node, close }: { volume: Volume; node: string; clo
   };
   const from = nodeName(volume.NodeID);
   return (
-    <Confirm title={`Move ${volume.Name}?`} label="Move" close={close} run={run} disabled={!to} command={skep("volume", "move", ...flags, volume.Name, to ? nodeName(to) : "NODE")}>
+    <Confirm title={`Move ${volumeTitle(volume)}?`} label="Move" close={close} run={run} disabled={!to} command={skep("volume", "move", ...flags, volume.Name, to ? nodeName(to) : "NODE")}>
       <p>The tasks of {volume.Services.join(", ")} keep running during the copy, stop for the last changes, and start on the other node. Their other volumes move, too. {from} keeps its files for a day.</p>
       <fieldset class="d-fields" disabled={!!move}>
         <NodeChoice label={`From ${from} to`} none="Choose a node…" nodes={targets(store.Nodes.values(), volume.NodeID)} value={to} onChange={choose} />

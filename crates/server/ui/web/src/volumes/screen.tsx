@@ -23,7 +23,7 @@ import { useVolumes } from "./rows.ts";
 
 const holder = (v: Volume) => (v.NodeID ? nodeName(v.NodeID) : "");
 const canMove = (v: Volume) => v.Services.length > 0 && !v.move;
-const canRestore = (v: Volume) => !!v.Backup?.IsScheduled && !v.Backup.IsDump && !v.move;
+const canRestore = (v: Volume) => !!v.Backup && (v.Backup.IsScheduled || v.Services.length === 0) && !v.Backup.IsDump && !v.move;
 const canBackUp = (v: Volume) => !!v.Backup?.IsScheduled && !v.move;
 const stateWord = (v: Volume) => v.text || "backed up";
 
