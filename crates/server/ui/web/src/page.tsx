@@ -146,7 +146,8 @@ function Notices() {
   if (quorum || !m) return null;
   return (
     <p class="notice bad" role="alert">
-      <b>{m.Total - m.Reachable} of {m.Total} managers cannot be reached.</b> Services keep running, but nothing can be changed until a majority answers.
+      <b>{m.Total - m.Reachable} of {m.Total} managers cannot be reached from {store.Nodes.get(store.swarm?.NodeID ?? "")?.Name ?? "this host"}.</b> Nothing can be changed
+      here until a majority answers. If only this host is cut off, open the page on another manager. <code>skep swarm status</code> has the details.
       {lost > 0 && ` Data as of ${clock(lost)}.`}
     </p>
   );

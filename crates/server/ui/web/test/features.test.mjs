@@ -334,3 +334,45 @@ test("a node that others do not reach is named, and the doctor gives the remedy"
   quiet();
   await close();
 });
+
+test("the key of the backups of the stacks is in use, and a refusal has names in place of IDs", async () => {
+  const { page, mock, close } = await open({ path: "/ui/secrets?q=stacks" });
+  mock.world.labels = { "com.skep.protect.secret": "key" };
+  mock.world.set("Secrets", { ID: "k", Name: "key-stacks" });
+  await sees(page, "backups of the swarm");
+
+  const [network, service] = [[...mock.world.tables.Networks.values()].find((n) => n.Stack === "shop"), mock.world.find("Services", "shop_db")];
+  await page.route(`**/networks/${network.ID}`, (route) => route.fulfill({ status: 400, json: { message: `network ${network.ID} is in use by service ${service.ID}` } }));
+  await visit(page, `${mock.url}/ui/networks?q=${network.Name}`);
+  await page.locator(".row").first().waitFor();
+  await page.keyboard.press("j");
+  await page.keyboard.press("Delete");
+  await page.locator("dialog input").fill(network.Name);
+  await button(page, "Remove").click();
+  await sees(page, `network ${network.Name} is in use by service shop_db`);
+  await close();
+});
+
+test("a manager without a quorum blames no other one, and repeats no advice", async () => {
+  const { page, mock, close } = await open({ state: "no-quorum" });
+  await page.route("**/swarm/data", (route) => route.fulfill({ status: 503, json: { message: "no leader: run --force-new-cluster" } }));
+  mock.world.set("Nodes", { ...mock.world.find("Nodes", "m2"), Reachable: false });
+  for (const text of ["cannot be reached from m1", "m2 does not answer the manager of this page", "Unknown: no quorum"]) await sees(page, text);
+  assert.equal(await page.getByText("force-new-cluster").count(), 0);
+  await close();
+});
+
+test("a node's CPU has units, and large text does not push the navigation over the search button", async () => {
+  const { page, quiet, close } = await open({ path: "/ui/nodes/worker-1?tab=charts" });
+  for (const text of [/^\d+\.\d\d of \d+ cores/, "100% is one core"]) await sees(page, text);
+  const isFree = await page.evaluate(() => {
+    document.body.style.fontSize = "20px";
+    const search = document.querySelector(".d-find");
+    const { x, y, width, height } = search.getBoundingClientRect();
+    return [4, width / 2, width - 4].every((dx) => search.contains(document.elementFromPoint(x + dx, y + height / 2)));
+  });
+  assert.ok(isFree);
+  await shot(page, "large-text");
+  quiet();
+  await close();
+});

@@ -2,12 +2,10 @@
 import type { ComponentChildren } from "preact";
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { get } from "../core/api.ts";
-import { withNodeNames } from "../core/errors.ts";
 import { again } from "../core/request.ts";
 import { at } from "../actions/spec.ts";
 import { inspect } from "../actions/update.ts";
 import type { Node, Service } from "../core/rows.ts";
-import { store } from "../core/store.ts";
 import type { Chart, Extras, History, Unit } from "./plot.ts";
 import { Timeline, useMarks, useTimeline } from "./timeline.tsx";
 import { FORMATS } from "./units.ts";
@@ -56,7 +54,7 @@ function Load({ query, extras, children }: { query: string; extras: Extras; chil
     const timer = setInterval(() => { if (!document.hidden) void load(); }, REFRESH);
     return () => { clearInterval(timer); abort.abort(); };
   }, [query]);
-  if (error && !history) return <div class="d-page"><p class="error" role="alert">The charts are missing: {withNodeNames(error, store.Nodes)}</p>{children}</div>;
+  if (error && !history) return <div class="d-page"><p class="error" role="alert">The charts are missing: {error}</p>{children}</div>;
   if (!history) return <div class="d-page" aria-busy="true" />;
   if (!history.Series.some((s) => s.Cpu?.some((v) => v !== null))) {
     return <div class="empty"><h2>No figures yet</h2><p class="soft">The nodes record the load from now on. The first figures arrive within a minute.</p></div>;
@@ -89,7 +87,7 @@ export function Figure({ title, kind, history, extras }: { title: string; kind: 
   useEffect(() => chart.current?.set(history), [history]);
   useEffect(() => chart.current?.draw(), [extras]);
   const limit = extras.limit?.[kind];
-  const note = extras.target ? `target: ${FORMATS[kind](extras.target)}${kind === "cpu" ? " of a core" : ""}` : limit ? `limit of a task: ${FORMATS[kind](limit)}` : "";
+  const note = extras.target ? `target: ${FORMATS[kind](extras.target)}${kind === "cpu" ? " of a core" : ""}` : limit ? `limit of a task: ${FORMATS[kind](limit)}` : kind === "cpu" ? "100% is one core" : "";
   return (
     <figure class="d-figure">
       <figcaption>{title}{note && <span class="soft d-plain"> · {note}</span>}</figcaption>

@@ -1,7 +1,8 @@
 // Requests to the Engine API and to Skep's own routes, both on the page's origin.
-import { plainError } from "./errors.ts";
+import { plainError, withNames } from "./errors.ts";
 import { request } from "./request.ts";
 import { lost, pageKey } from "./session.ts";
+import { store } from "./store.ts";
 
 /** A failed request. The message is the daemon's text, without the prefix that only Docker's clients need. */
 export class ApiError extends Error {
@@ -35,7 +36,7 @@ async function send(method: string, path: string, body?: unknown, signal?: Abort
   } catch {
     // Not JSON: a proxy answered. Its text is the best explanation.
   }
-  throw new ApiError(response.status, plainError(message) || `${response.status} ${response.statusText}`);
+  throw new ApiError(response.status, withNames(plainError(message), store.Nodes, store.Services, store.Networks) || `${response.status} ${response.statusText}`);
 }
 
 /** Sends a request and returns the JSON of the response, or `undefined` if it has no body. */

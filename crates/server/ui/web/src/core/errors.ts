@@ -5,9 +5,9 @@ export function plainError(text: string): string {
   return text.replace(/\brpc error: code = \w+ desc = /g, "").replace(/; the next attempt is possible in \d+ s/, "").replace(/^task: /, "");
 }
 
-/** The text with the names of nodes in place of their IDs. */
-export function withNodeNames(text: string, nodes: ReadonlyMap<string, { Name: string }>): string {
-  return text.replace(/\b[0-9a-z]{25}\b/g, (id) => nodes.get(id)?.Name ?? id);
+/** The text with the names of objects in place of their IDs. */
+export function withNames(text: string, ...tables: ReadonlyMap<string, { Name: string }>[]): string {
+  return text.replace(/\b[0-9a-z]{25}\b/g, (id) => tables.find((table) => table.has(id))?.get(id)?.Name ?? id);
 }
 
 /** Causes at the end of long texts, and what they mean. */

@@ -51,9 +51,11 @@ function load(path: string, source: Source): void {
     for (const draw of source.observers) draw();
     wait();
   };
+  // The page has one notice for a lost quorum, so that its parts do not repeat the managers' long advice.
+  const fail = (cause: Error) => show({ value: source.state.value, error: store.managers?.Quorum === false ? "no quorum" : String(cause.message ?? cause) });
   // A source outlives its last observer for a moment, also at the end of the session.
   if (!pageKey()) return wait();
-  source.reader.read(path, signal).then((value) => show({ value }), (cause) => show({ value: source.state.value, error: String(cause.message ?? cause) }));
+  source.reader.read(path, signal).then((value) => show({ value }), fail);
 }
 
 /** Requests everything that is shown again, after a change. */

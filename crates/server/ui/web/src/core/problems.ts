@@ -80,7 +80,8 @@ function nodeProblem(store: Store, node: Node, now: number, slots: RunningSlots)
     const largest = node.DiskWarning ? ` (${node.DiskWarning})` : "";
     if (node.DiskError) return `has a failing disk (${node.DiskError})`;
     if (node.FullDisk) return `has a full disk${largest}`;
-    if (node.Role === "manager" && !node.Reachable) return "cannot be reached by the other managers";
+    // Without a quorum, the manager that serves the page may be the one that is cut off.
+    if (node.Role === "manager" && !node.Reachable) return store.managers?.Quorum === false ? "does not answer the manager of this page" : "cannot be reached by the other managers";
     return [reachProblem(store, node), largest && `has an almost full disk${largest}`, node.Warning && `reports: ${node.Warning}`].filter(Boolean).join("; ");
   }
   if (node.State === "unknown") return `has not reported its state for ${age}`;

@@ -2,7 +2,7 @@
 import { useMemo } from "preact/hooks";
 import { skep } from "../actions/command.ts";
 import { stream } from "../core/api.ts";
-import { withNodeNames } from "../core/errors.ts";
+import { withNames } from "../core/errors.ts";
 import { usePolled, type Polled, type Reader } from "../core/polled.ts";
 import { isAdmin } from "../core/session.ts";
 import { store } from "../core/store.ts";
@@ -67,7 +67,7 @@ export function Requests({ address, addresses, service, logs }: { address: strin
   return (
     <>
       <Stale error={error} />
-      {value.missing && <p class="notice d-break" role="note">{withNodeNames(value.missing, store.Nodes)}</p>}
+      {value.missing && <p class="notice d-break" role="note">{withNames(value.missing, store.Nodes)}</p>}
       <List
         name="requests" rows={rows} version={0} columns={COLUMNS} sort="-time" hint="Filter: path, status:502" tools={<span class="soft">{scope}</span>}
         fields={(r) => ({ name: target(r), status: String(r.Status), task: r.Task ?? "", node: r.Node, client: r.Client })}

@@ -122,7 +122,7 @@ function Overview({ node }: { node: Node }) {
   return (
     <Facts
       facts={[
-        ["CPU", <Meter share={(load?.[0] ?? 0) / cores} mark={cpu / cores} text={`${load ? percent(load[0] / cores) : "unknown"} of ${node.Cpus} cores${cpu ? `, ${cpu} reserved` : ""}`} />],
+        ["CPU", <Meter share={(load?.[0] ?? 0) / cores} mark={cpu / cores} text={`${load ? load[0].toFixed(2) : "unknown"} of ${node.Cpus} cores${cpu ? `, ${cpu} reserved` : ""}`} />],
         ["Memory", <Meter share={(load?.[1] ?? 0) / size} mark={memory / size} text={`${load ? bytes(load[1]) : "unknown"} of ${bytes(size)}${memory ? `, ${bytes(memory)} reserved` : ""}`} />],
         ["Address", node.Address],
         ["Engine", `${node.Version ?? ""} · ${node.Os ?? ""}/${node.Arch ?? ""}`],

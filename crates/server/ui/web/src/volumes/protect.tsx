@@ -13,7 +13,7 @@ import type { FullService } from "../service/full.ts";
 import { useProtection } from "./rows.ts";
 
 /** Labels of the swarm; see `skep_options::protect`. */
-const PREFIX = "com.skep.protect.";
+export const PREFIX = "com.skep.protect.";
 /** More do not fit in a message. */
 const MAX_WARNINGS = 2;
 
@@ -71,7 +71,7 @@ function explainBackups(): void {
   openDialog("Add backups", (close) => (
     <>
       <h2>Add backups</h2>
-      <p>Run this on your computer, with the access keys of the bucket in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY:</p>
+      <p>Run this on your computer, with the <code>--host</code> or context of this swarm, and with the access keys of the bucket in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY:</p>
       <Copy text="skep protect --to s3://BUCKET/PREFIX" />
       <p>The target can also be a directory that all nodes have mounted. The command writes skep-recovery.key below ~/.config/skep. Keep a copy outside of these servers: nothing can be restored without it.</p>
       <div class="buttons"><button type="button" ref={first} onClick={close}>Close</button></div>
