@@ -514,8 +514,8 @@ function followLinks() {
 function plainError(text) {
 	return text.replace(/\brpc error: code = \w+ desc = /g, "").replace(/; the next attempt is possible in \d+ s/, "").replace(/^task: /, "");
 }
-function withNodeNames(text, nodes) {
-	return text.replace(/\b[0-9a-z]{25}\b/g, (id) => nodes.get(id)?.Name ?? id);
+function withNames(text, ...tables) {
+	return text.replace(/\b[0-9a-z]{25}\b/g, (id) => tables.find((table) => table.has(id))?.get(id)?.Name ?? id);
 }
 var CAUSES = [
 	[/\blookup ([^\s:]+)(?: on \S+)?: no such host/, (host) => `cannot find the host ${host}`],
@@ -632,7 +632,8 @@ function summarize(service, tasks, now) {
 	};
 	const serving = new Set();
 	const slots = new Set();
-	const failures = [];
+	const blocked = new Set();
+	let failures = [];
 	const update = service?.Update;
 	const updating = /^(rollback_)?(updating|started|paused)$/.test(update?.State ?? "");
 	let done = 0;
@@ -647,10 +648,12 @@ function summarize(service, tasks, now) {
 			if (!task.Image && (task.Since ?? 0) >= (update?.Started ?? 0)) done += 1;
 		} else if (wanted(task) && task.State === "pending") {
 			out.waiting += 1;
+			if (task.Err) blocked.add(slotOf(task));
 			out.reason ||= task.Err ?? "";
 			out.since = Math.min(out.since || 1e400, task.Created ?? task.Since ?? 0);
 		}
 	}
+	failures = failures.filter((task) => !blocked.has(slotOf(task)));
 	out.running = serving.size;
 	out.target = mode.startsWith("global") ? slots.size : service?.Replicas ?? 0;
 	for (const task of failures) if (!serving.has(slotOf(task)) && (task.Since ?? 0) >= (out.failed?.Since ?? 0)) out.failed = task;
@@ -890,7 +893,7 @@ function observeSession(observer) {
 	observers$1.add(observer);
 	return () => observers$1.delete(observer);
 }
-function set$1(next) {
+function set(next) {
 	session = next;
 	if (next) localStorage.setItem(STORED, next.Key);
 	else localStorage.removeItem(STORED);
@@ -911,14 +914,14 @@ async function ask(init) {
 		return UNREACHABLE;
 	}
 	const body = await response.json().catch(() => ({}));
-	if (response.ok) set$1(body);
+	if (response.ok) set(body);
 	return response.ok ? "" : body.message ?? `${response.status} ${response.statusText}`;
 }
 async function resume() {
 	const key = localStorage.getItem(STORED);
 	if (!key) return NO_SESSION;
 	const error = await ask({ headers: { "X-Skep-Key": key } });
-	if (error && error !== "unreachable") set$1(void 0);
+	if (error && error !== "unreachable") set(void 0);
 	return error;
 }
 async function begin() {
@@ -942,14 +945,14 @@ function observeLinks(opened) {
 function lost(key) {
 	if (session?.Key !== key) return;
 	if (localStorage.getItem(STORED) !== session.Key) resume();
-	else set$1(void 0);
+	else set(void 0);
 }
 async function end() {
 	await fetch("/ui/session", {
 		method: "DELETE",
 		headers: { "X-Skep-Key": pageKey() }
 	});
-	set$1(void 0);
+	set(void 0);
 }
 // src/core/api.ts
 var ApiError = class extends Error {
@@ -983,7 +986,7 @@ async function send$1(method, path, body, signal) {
 	try {
 		message = JSON.parse(text).message ?? message;
 	} catch {}
-	throw new ApiError(response.status, plainError(message) || `${response.status} ${response.statusText}`);
+	throw new ApiError(response.status, withNames(plainError(message), store.Nodes, store.Services, store.Networks) || `${response.status} ${response.statusText}`);
 }
 async function call(method, path, body, signal) {
 	const text = await (await send$1(method, path, body, signal)).text();
@@ -1598,7 +1601,7 @@ function nodeProblem(store, node, now, slots) {
 		const largest = node.DiskWarning ? ` (${node.DiskWarning})` : "";
 		if (node.DiskError) return `has a failing disk (${node.DiskError})`;
 		if (node.FullDisk) return `has a full disk${largest}`;
-		if (node.Role === "manager" && !node.Reachable) return "cannot be reached by the other managers";
+		if (node.Role === "manager" && !node.Reachable) return store.managers?.Quorum === false ? "does not answer the manager of this page" : "cannot be reached by the other managers";
 		return [
 			reachProblem(store, node),
 			largest && `has an almost full disk${largest}`,
@@ -1740,11 +1743,12 @@ function load(path, source) {
 		for (const draw of source.observers) draw();
 		wait();
 	};
-	if (!pageKey()) return wait();
-	source.reader.read(path, signal).then((value) => show({ value }), (cause) => show({
+	const fail = (cause) => show({
 		value: source.state.value,
-		error: String(cause.message ?? cause)
-	}));
+		error: store.managers?.Quorum === false ? "no quorum" : String(cause.message ?? cause)
+	});
+	if (!pageKey()) return wait();
+	source.reader.read(path, signal).then((value) => show({ value }), fail);
 }
 function refresh() {
 	for (const [path, source] of sources) load(path, source);
@@ -1920,6 +1924,7 @@ function HostLink({ address, plain }) {
 }
 // src/volumes/model.ts
 var volumeTitle = (volume) => volume.Directory?.replace(/^.{12,}((\/[^/]+){2})$/, "…$1") ?? volume.Name;
+var shortName = (volume) => volume.Directory?.split("/").at(-1) || volume.Name;
 var KINDS$1 = {
 	unneeded: "off",
 	safe: "running",
@@ -2233,12 +2238,13 @@ var isOnlyPlain = (r) => r.plain && r.certificate?.valid === false;
 function useVolumes() {
 	const [data, services] = [useData(), useServices()];
 	const records = usePolled(isAdmin() ? "/skep/v1/swarm-volumes" : void 0);
+	const value = A(() => data.value && volumesOf(data.value, records.value ?? [], services.value ?? [], now()), [
+		data.value,
+		records.value,
+		services.value
+	]);
 	return {
-		value: A(() => data.value && volumesOf(data.value, records.value ?? [], services.value ?? [], now()), [
-			data.value,
-			records.value,
-			services.value
-		]),
+		value: isAdmin() && !records.value && !records.error ? void 0 : value,
 		error: data.error ?? records.error ?? services.error ?? ""
 	};
 }
@@ -3340,219 +3346,59 @@ function shell(service) {
 	if (task) openTerminal(task.ID);
 	else toast(`No task of ${service.Name} runs at present.`);
 }
-// src/actions/command.ts
-function quote(word) {
-	return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`;
-}
-function docker(...words) {
-	return ["docker", ...words.map(quote)].join(" ");
-}
-function skep(...words) {
-	return ["skep", ...words.map(quote)].join(" ");
-}
-// src/actions/forecast.ts
-function summary(forecast) {
-	const { Starts = [], Stops = [], Waits = [] } = forecast;
-	const Moves = (forecast.Moves ?? []).filter((m) => m.From !== m.To);
-	const replaced = (forecast.Moves ?? []).length - Moves.length;
-	const parts = [];
-	const on = (ids) => count(new Set(ids).size, "node");
-	if (Moves.length > 0) parts.push(`${count(Moves.length, "task")} ${verb(Moves, "move", "moves")} to ${on(Moves.map((m) => m.To))}`);
-	if (replaced > 0) parts.push(`${count(replaced, "task")} ${replaced === 1 ? "is replaced on its node" : "are replaced on their nodes"}`);
-	if (Starts.length > 0) parts.push(`${count(Starts.length, "task")} ${verb(Starts, "start", "starts")} on ${on(Starts.map((s) => s.To))}`);
-	if (Stops.length > 0) parts.push(`${count(Stops.length, "task")} ${verb(Stops, "stop", "stops")}`);
-	if (Waits.length > 0) parts.push(`${count(Waits.length, "task")} ${verb(Waits, "find", "finds")} no suitable node and will wait`);
-	const left = Moves.filter((m) => m.Volumes);
-	if (left.length > 0) parts.push(`${count(left.length, "task")} ${verb(left, "start", "starts")} there without the files of ${left.length === 1 ? "its" : "their"} volumes`);
-	return parts.length > 0 ? `${parts.join("; ")}.` : "No task moves, starts or stops.";
-}
-function verb(list, many, one) {
-	return list.length === 1 ? one : many;
-}
-function details(forecast, names) {
-	const task = (t, node) => `${names.service(t.Service)}.${t.Slot || (node ? names.node(node) : "?")}`;
-	const lines = [
-		...(forecast.Waits ?? []).map((w) => ({
-			kind: "waits",
-			task: w.Slot ? task(w) : names.service(w.Service),
-			detail: w.Reason || "no suitable node"
-		})),
-		...(forecast.Moves ?? []).map((m) => ({
-			kind: m.From === m.To ? "replaced" : "moves",
-			task: task(m, m.From),
-			detail: m.From === m.To ? `replaced on ${names.node(m.To)}` : `${names.node(m.From)} → ${names.node(m.To)}${m.Volumes ? `, without the files of ${m.Volumes.join(", ")}` : ""}`
-		})),
-		...(forecast.Starts ?? []).map((s) => ({
-			kind: "starts",
-			task: task(s, s.To),
-			detail: `on ${names.node(s.To)}`
-		})),
-		...(forecast.Stops ?? []).map((s) => ({
-			kind: "stops",
-			task: task(s, s.From),
-			detail: `on ${names.node(s.From)}`
-		}))
-	];
-	const rank = {
-		waits: 0,
-		moves: 1,
-		replaced: 2,
-		starts: 3,
-		stops: 4
-	};
-	return lines.sort((a, b) => rank[a.kind] - rank[b.kind] || compare(a.task, b.task));
-}
-// src/actions/preview.tsx
-var TYPING = 200;
-var MAX_LINES = 100;
-var KINDS = {
-	waits: "waiting",
-	moves: "starting",
-	replaced: "starting",
-	starts: "running",
-	stops: "off"
-};
-var names = {
-	service: (id) => store.Services.get(id)?.Name ?? id,
-	node: (id) => store.Nodes.get(id)?.Name ?? (id.slice(0, 12) || "no node")
-};
-function Preview({ request }) {
-	const [state, setState] = s({});
-	const key = request && JSON.stringify(request);
-	y(() => {
-		if (!key) return setState({});
-		const abort = new AbortController();
-		const timer = setTimeout(() => {
-			call("POST", "/skep/v1/forecast", JSON.parse(key), abort.signal).then((forecast) => setState({
-				forecast,
-				for: key
-			}), (error) => abort.signal.aborted || setState({
-				error: explain(error),
-				for: key
-			}));
-		}, state.for ? TYPING : 0);
-		return () => {
-			clearTimeout(timer);
-			abort.abort();
-		};
-	}, [key]);
-	if (!key) return null;
-	if (state.error) return a("p", {
-		class: "d-forecast faint",
-		children: state.error
-	});
-	if (!state.forecast) return a("p", {
-		class: "d-forecast faint",
-		"aria-busy": "true",
-		children: "Computing what will happen…"
-	});
-	const lines = details(state.forecast, names);
-	return a("div", {
-		class: state.for === key ? "d-forecast" : "d-forecast d-old",
-		role: "status",
-		children: [a("p", { children: summary(state.forecast) }), lines.length > 0 && a("ul", {
-			tabIndex: 0,
-			"aria-label": "Tasks",
-			children: [lines.slice(0, MAX_LINES).map((l, i) => a("li", { children: [
-				a(Mark, {
-					kind: KINDS[l.kind],
-					label: l.kind
-				}),
-				" ",
-				a("b", { children: l.task }),
-				" ",
-				a("span", {
-					class: l.kind === "waits" ? "waiting" : "soft",
-					children: l.detail
-				})
-			] }, i)), lines.length > MAX_LINES && a("li", {
-				class: "faint",
-				children: [
-					"and ",
-					lines.length - MAX_LINES,
-					" more"
-				]
-			})]
-		})]
-	});
-}
-function explain(error) {
-	return `No forecast: ${error instanceof Error ? error.message : error}`;
-}
 // src/actions/node.tsx
 var Drain = later$1(details$1, (m) => m.Drain);
+var NodeChange = later$1(details$1, (m) => m.NodeChange);
+var RemoveNode = later$1(details$1, (m) => m.RemoveNode);
 var TEXTS = {
 	drain: {
-		title: "Drain",
 		label: "Drain",
-		note: "All tasks of services move to other nodes. New ones stay away until the node is active again.",
+		note: "The node stops the tasks of services, and gets no new ones until it is active again.",
 		done: "is being drained"
 	},
 	pause: {
-		title: "Pause",
 		label: "Pause",
 		note: "The node keeps its tasks and gets no new ones.",
 		done: "gets no new tasks"
 	},
 	active: {
-		title: "Activate",
 		label: "Activate",
-		note: "The node gets tasks again. Tasks that run elsewhere stay there.",
+		note: "The node gets tasks again.",
 		done: "is active"
 	}
 };
-async function set(node, availability, expected) {
+async function updateNode(node, change, expected) {
 	const found = await get(`/nodes/${node.ID}`);
 	if (expected && found.Spec["Availability"] !== expected) throw new Error(`${node.Name} has changed since. Nothing was undone.`);
 	await call("POST", `/nodes/${node.ID}/update?version=${found.Version.Index}`, {
 		...found.Spec,
-		Availability: availability
+		...change
 	});
 }
 async function applyAvailability(node, availability) {
 	const before = node.Availability ?? "active";
-	const undo = () => void set(node, before, availability).catch((error) => toast(String(error.message ?? error), { bad: true }));
-	await set(node, availability);
+	const undo = () => void updateNode(node, { Availability: before }, availability).catch((error) => toast(String(error.message ?? error), { bad: true }));
+	await updateNode(node, { Availability: availability });
 	toast(`${node.Name} ${TEXTS[availability].done}.`, { action: {
 		label: "Undo",
 		run: undo
 	} });
 }
 function setAvailability(node, availability) {
-	if (availability === "drain") return openDialog(`Drain ${node.Name}?`, (close) => a(Drain, {
+	openDialog(`${TEXTS[availability].label} ${node.Name}?`, (close) => availability === "drain" ? a(Drain, {
+		node,
+		close
+	}) : a(NodeChange, {
+		node,
+		availability,
+		close
+	}));
+}
+function removeNode(node) {
+	openDialog(`Remove ${node.Name} from the swarm?`, (close) => a(RemoveNode, {
 		node,
 		close
 	}));
-	const { title, label, note } = TEXTS[availability];
-	confirmAction({
-		title: `${title} ${node.Name}?`,
-		label,
-		command: docker("node", "update", "--availability", availability, node.Name),
-		children: a($, { children: [a("p", { children: note }), a(Preview, { request: {
-			Node: node.ID,
-			Availability: availability
-		} })] }),
-		run: () => applyAvailability(node, availability)
-	});
-}
-function removeNode(node) {
-	const tasks = [...store.tasksOn(node.ID).values()].filter((t) => t.State === "running").length;
-	const force = node.State === "ready";
-	confirmAction({
-		title: `Remove ${node.Name} from the swarm?`,
-		label: "Remove",
-		danger: true,
-		typed: tasks > 0 || force ? node.Name : void 0,
-		command: docker("node", "rm", ...force ? ["--force"] : [], node.Name),
-		children: a($, { children: [a("p", { children: [tasks > 0 ? `${count(tasks, "running task")} will be replaced on other nodes.` : "The node has no running tasks.", " To return, it must join again."] }), a(Preview, { request: {
-			Node: node.ID,
-			Remove: true
-		} })] }),
-		run: async () => {
-			await call("DELETE", `/nodes/${node.ID}${force ? "?force=true" : ""}`);
-			toast(`${node.Name} is removed.`);
-		}
-	});
 }
 // src/service/changes.tsx
 var networkName = (id) => store.Networks.get(id)?.Name ?? id;
@@ -3582,6 +3428,16 @@ function Changes({ list, none }) {
 			c.new && a("ins", { children: c.new })
 		] })] }, `${c.name} ${i}`)) })
 	});
+}
+// src/actions/command.ts
+function quote(word) {
+	return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`;
+}
+function docker(...words) {
+	return ["docker", ...words.map(quote)].join(" ");
+}
+function skep(...words) {
+	return ["skep", ...words.map(quote)].join(" ");
 }
 // src/service/facts.ts
 var DEFAULT_PERIOD = 5e9;
@@ -3952,6 +3808,144 @@ function differences(old, next, names = {}) {
 		});
 	}
 	return out;
+}
+// src/actions/forecast.ts
+function summary(forecast) {
+	const { Starts = [], Stops = [], Waits = [] } = forecast;
+	const Moves = (forecast.Moves ?? []).filter((m) => m.From !== m.To);
+	const replaced = (forecast.Moves ?? []).length - Moves.length;
+	const parts = [];
+	const on = (ids) => count(new Set(ids).size, "node");
+	if (Moves.length > 0) parts.push(`${count(Moves.length, "task")} ${verb(Moves, "move", "moves")} to ${on(Moves.map((m) => m.To))}`);
+	if (replaced > 0) parts.push(`${count(replaced, "task")} ${replaced === 1 ? "is replaced on its node" : "are replaced on their nodes"}`);
+	if (Starts.length > 0) parts.push(`${count(Starts.length, "task")} ${verb(Starts, "start", "starts")} on ${on(Starts.map((s) => s.To))}`);
+	if (Stops.length > 0) parts.push(`${count(Stops.length, "task")} ${verb(Stops, "stop", "stops")}`);
+	const files = Waits.filter((w) => w.NeedsFiles);
+	const node = Waits.filter((w) => !w.NeedsFiles);
+	if (node.length > 0) parts.push(`${count(node.length, "task")} ${verb(node, "find", "finds")} no suitable node and will wait`);
+	if (files.length > 0) parts.push(`${count(files.length, "task")} will wait for the files of ${verb(files, "their", "its")} volumes`);
+	const left = Moves.filter((m) => m.Volumes);
+	if (left.length > 0) parts.push(`${count(left.length, "task")} ${verb(left, "start", "starts")} there without the files of ${left.length === 1 ? "its" : "their"} volumes`);
+	return parts.length > 0 ? `${parts.join("; ")}.` : "No task moves, starts or stops at once.";
+}
+function verb(list, many, one) {
+	return list.length === 1 ? one : many;
+}
+function details(forecast, names) {
+	const task = (t, node) => `${names.service(t.Service)}.${t.Slot || (node ? names.node(node) : "?")}`;
+	const lines = [
+		...(forecast.Waits ?? []).map((w) => ({
+			kind: "waits",
+			task: w.Slot ? task(w) : names.service(w.Service),
+			detail: w.Reason || "no suitable node"
+		})),
+		...(forecast.Moves ?? []).map((m) => ({
+			kind: m.From === m.To ? "replaced" : "moves",
+			task: task(m, m.From),
+			detail: m.From === m.To ? `replaced on ${names.node(m.To)}` : `${names.node(m.From)} → ${names.node(m.To)}${m.Volumes ? `, without the files of ${m.Volumes.join(", ")}` : ""}${m.FailsOver ? ", which has its standby" : ""}`
+		})),
+		...(forecast.Starts ?? []).map((s) => ({
+			kind: "starts",
+			task: task(s, s.To),
+			detail: `on ${names.node(s.To)}`
+		})),
+		...(forecast.Stops ?? []).map((s) => ({
+			kind: "stops",
+			task: task(s, s.From),
+			detail: `on ${names.node(s.From)}`
+		}))
+	];
+	const rank = {
+		waits: 0,
+		moves: 1,
+		replaced: 2,
+		starts: 3,
+		stops: 4
+	};
+	return lines.sort((a, b) => rank[a.kind] - rank[b.kind] || compare(a.task, b.task));
+}
+// src/actions/preview.tsx
+var TYPING = 200;
+var MAX_LINES = 100;
+var KINDS = {
+	waits: "waiting",
+	moves: "starting",
+	replaced: "starting",
+	starts: "running",
+	stops: "off"
+};
+var names = {
+	service: (id) => store.Services.get(id)?.Name ?? id,
+	node: (id) => store.Nodes.get(id)?.Name ?? (id.slice(0, 12) || "no node")
+};
+function Preview({ request }) {
+	const [state, setState] = s({});
+	const key = request && JSON.stringify(request);
+	y(() => {
+		if (!key) return setState({});
+		const abort = new AbortController();
+		const timer = setTimeout(() => {
+			call("POST", "/skep/v1/forecast", JSON.parse(key), abort.signal).then((forecast) => setState({
+				forecast,
+				for: key
+			}), (error) => abort.signal.aborted || setState({
+				error: explain(error),
+				for: key
+			}));
+		}, state.for ? TYPING : 0);
+		return () => {
+			clearTimeout(timer);
+			abort.abort();
+		};
+	}, [key]);
+	if (!key) return null;
+	if (state.error) return a("p", {
+		class: "d-forecast faint",
+		children: state.error
+	});
+	if (!state.forecast) return a("p", {
+		class: "d-forecast faint",
+		"aria-busy": "true",
+		children: "Computing what will happen…"
+	});
+	return a(Effects, {
+		forecast: state.forecast,
+		isOld: state.for !== key
+	});
+}
+function Effects({ forecast, isOld }) {
+	const lines = details(forecast, names);
+	return a("div", {
+		class: isOld ? "d-forecast d-old" : "d-forecast",
+		role: "status",
+		children: [a("p", { children: summary(forecast) }), lines.length > 0 && a("ul", {
+			tabIndex: 0,
+			"aria-label": "Tasks",
+			children: [lines.slice(0, MAX_LINES).map((l, i) => a("li", { children: [
+				a(Mark, {
+					kind: KINDS[l.kind],
+					label: l.kind
+				}),
+				" ",
+				a("b", { children: l.task }),
+				" ",
+				a("span", {
+					class: l.kind === "waits" ? "waiting" : "soft",
+					children: l.detail
+				})
+			] }, i)), lines.length > MAX_LINES && a("li", {
+				class: "faint",
+				children: [
+					"and ",
+					lines.length - MAX_LINES,
+					" more"
+				]
+			})]
+		})]
+	});
+}
+function explain(error) {
+	return `No forecast: ${error instanceof Error ? error.message : error}`;
 }
 // src/actions/update.ts
 function inspect(id, signal) {
@@ -4945,9 +4939,13 @@ function Notices() {
 				m.Total - m.Reachable,
 				" of ",
 				m.Total,
-				" managers cannot be reached."
+				" managers cannot be reached from ",
+				store.Nodes.get(store.swarm?.NodeID ?? "")?.Name ?? "this host",
+				"."
 			] }),
-			" Services keep running, but nothing can be changed until a majority answers.",
+			" Nothing can be changed here until a majority answers. If only this host is cut off, open the page on another manager. ",
+			a("code", { children: "skep swarm status" }),
+			" has the details.",
 			lost > 0 && ` Data as of ${clock(lost)}.`
 		]
 	});
@@ -5066,4 +5064,4 @@ listen();
 followLinks();
 var root = document.getElementById("app");
 if (root) J(a(Page, {}), root);
-export { problemState as $, isAdmin as $t, useFailures as A, Confirm as At, entryProblems as B, bytes as Bt, skep as C, A as Cn, onlyNode as Ct, concerns as D, s as Dn, nextFrame as Dt, __vitePreload as E, d as En, serviceProblem as Et, useVolumes as F, Copy as Ft, Traits as G, seconds as Gt, isError as H, duration as Ht, hostHref as I, copyText as It, useServices as J, ApiError as Jt, nodeName as K, short as Kt, isOnlyPlain as L, Ago as Lt, matches as M, first as Mt, parseFilter as N, openDialog as Nt, happening as O, y as On, useStore as Ot, useProtection as P, toast as Pt, hasEnded as Q, stream as Qt, useHosts as R, useNow as Rt, quote as S, useKeys as Sn, FirstService as St, shell as T, _ as Tn, reachProblem as Tt, ListedTraits as U, moment as Ut, hostOf as V, count as Vt, PreviewNote as W, percent as Wt, backupState as X, get as Xt, PREVIEW as Y, call as Yt, checkState as Z, lineSocket as Zt, applyAvailability as _, withNodeNames as _n, withLabel as _t, restartService as a, ended as an, PAUSE as at, Preview as b, param as bn, Problems as bt, updateImage as c, sinceOf as cn, label as ct, differences as d, trouble as dn, scaleRange as dt, mayChange as en, standbyState as et, facts as f, wanted as fn, scaleTargets as ft, TEXTS as g, shortError as gn, shortImage as gt, networkName as h, plainError as hn, restarted as ht, removeService as i, bad as in, MAINTENANCE as it, compare as j, confirmAction as jt, useApplications as k, $ as kn, useThrottled as kt, change as l, slotOf as ln, labelUsers as lt, NAMES$1 as m, again as mn, image as mt, Title as n, SEVERITY as nn, volumeTitle as nt, rollBack as o, isOfEarlierRun as on, isPaused as ot, Changes as p, now as pn, at as pt, useService as q, withoutId as qt, canScale as r, WORDS as rn, HostLink as rt, scaleService as s, kindOf as sn, isWatching as st, Facts as t, store as tn, step as tt, inspect as u, taskName as un, nextRun as ut, removeNode as v, go as vn, refresh as vt, openTerminal as w, F as wn, problems as wt, docker as x, setParams as xn, Mark as xt, setAvailability as y, href as yn, usePolled as yt, byAddress as z, a as zt };
+export { checkState as $, get as $t, happening as A, s as An, nextFrame as At, useHosts as B, Ago as Bt, removeNode as C, param as Cn, Problems as Ct, shell as D, F as Dn, problems as Dt, openTerminal as E, A as En, onlyNode as Et, parseFilter as F, first as Ft, ListedTraits as G, duration as Gt, entryProblems as H, a as Ht, useProtection as I, openDialog as It, nodeName as J, seconds as Jt, PreviewNote as K, moment as Kt, useVolumes as L, toast as Lt, useFailures as M, $ as Mn, useThrottled as Mt, compare as N, Confirm as Nt, __vitePreload as O, _ as On, reachProblem as Ot, matches as P, confirmAction as Pt, backupState as Q, call as Qt, hostHref as R, Copy as Rt, applyAvailability as S, href as Sn, usePolled as St, updateNode as T, useKeys as Tn, FirstService as Tt, hostOf as U, bytes as Ut, byAddress as V, useNow as Vt, isError as W, count as Wt, useServices as X, withoutId as Xt, useService as Y, short as Yt, PREVIEW as Z, ApiError as Zt, skep as _, again as _n, image as _t, restartService as a, SEVERITY as an, volumeTitle as at, networkName as b, withNames as bn, withLabel as bt, updateImage as c, ended as cn, PAUSE as ct, Effects as d, sinceOf as dn, label as dt, lineSocket as en, hasEnded as et, Preview as f, slotOf as fn, labelUsers as ft, quote as g, now as gn, at as gt, docker as h, wanted as hn, scaleTargets as ht, removeService as i, store as in, step as it, useApplications as j, y as jn, useStore as jt, concerns as k, d as kn, serviceProblem as kt, change as l, isOfEarlierRun as ln, isPaused as lt, facts as m, trouble as mn, scaleRange as mt, Title as n, isAdmin as nn, shortName as nt, rollBack as o, WORDS as on, HostLink as ot, differences as p, taskName as pn, nextRun as pt, Traits as q, percent as qt, canScale as r, mayChange as rn, standbyState as rt, scaleService as s, bad as sn, MAINTENANCE as st, Facts as t, stream as tn, problemState as tt, inspect as u, kindOf as un, isWatching as ut, Changes as v, plainError as vn, restarted as vt, setAvailability as w, setParams as wn, Mark as wt, TEXTS as x, go as xn, refresh as xt, NAMES$1 as y, shortError as yn, shortImage as yt, isOnlyPlain as z, copyText as zt };

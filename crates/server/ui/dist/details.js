@@ -1,4 +1,4 @@
-import { $ as problemState, $t as isAdmin, A as useFailures, At as Confirm, B as entryProblems, Bt as bytes, C as skep, Cn as A, Ct as onlyNode, D as concerns, Dn as s, Dt as nextFrame, E as __vitePreload, En as d, Et as serviceProblem, F as useVolumes, Ft as Copy, G as Traits, Gt as seconds, H as isError, Ht as duration, I as hostHref, It as copyText, J as useServices, Jt as ApiError, K as nodeName, Kt as short, L as isOnlyPlain, Lt as Ago, M as matches, Mt as first, N as parseFilter, Nt as openDialog, O as happening, On as y, Ot as useStore, P as useProtection, Pt as toast, Q as hasEnded, Qt as stream, R as useHosts, Rt as useNow, S as quote, Sn as useKeys, St as FirstService, T as shell, Tn as _, Tt as reachProblem, U as ListedTraits, Ut as moment$1, V as hostOf, Vt as count, W as PreviewNote, Wt as percent, X as backupState, Xt as get, Y as PREVIEW, Yt as call, Z as checkState, Zt as lineSocket, _ as applyAvailability, _n as withNodeNames, _t as withLabel, a as restartService, an as ended, at as PAUSE, b as Preview, bn as param, bt as Problems$1, c as updateImage, cn as sinceOf, ct as label, d as differences, dn as trouble, dt as scaleRange, en as mayChange, et as standbyState, f as facts, fn as wanted, ft as scaleTargets, g as TEXTS, gn as shortError, gt as shortImage, h as networkName, hn as plainError, ht as restarted, i as removeService, in as bad, it as MAINTENANCE, j as compare, jt as confirmAction, k as useApplications, kn as $, kt as useThrottled, l as change$1, ln as slotOf, lt as labelUsers, m as NAMES$1, mn as again, mt as image, n as Title, nn as SEVERITY, nt as volumeTitle, o as rollBack, on as isOfEarlierRun, ot as isPaused, p as Changes, pn as now, pt as at, q as useService, qt as withoutId, r as canScale, rn as WORDS$3, rt as HostLink, s as scaleService, sn as kindOf$1, st as isWatching, t as Facts$1, tn as store, tt as step$1, u as inspect, un as taskName, ut as nextRun, v as removeNode, vn as go, vt as refresh, w as openTerminal, wn as F, wt as problems, x as docker, xn as setParams, xt as Mark, y as setAvailability, yn as href, yt as usePolled, z as byAddress, zt as a } from "./app.js";
+import { $ as checkState, $t as get, A as happening, An as s, At as nextFrame, B as useHosts, Bt as Ago, C as removeNode, Cn as param, Ct as Problems$1, D as shell, Dn as F, Dt as problems, E as openTerminal, En as A, Et as onlyNode, F as parseFilter, Ft as first, G as ListedTraits, Gt as duration, H as entryProblems, Ht as a, I as useProtection, It as openDialog, J as nodeName, Jt as seconds, K as PreviewNote, Kt as moment$1, L as useVolumes, Lt as toast, M as useFailures, Mn as $, Mt as useThrottled, N as compare, Nt as Confirm, O as __vitePreload, On as _, Ot as reachProblem, P as matches, Pt as confirmAction, Q as backupState, Qt as call, R as hostHref, Rt as Copy, S as applyAvailability, Sn as href, St as usePolled, T as updateNode, Tn as useKeys, Tt as FirstService, U as hostOf, Ut as bytes, V as byAddress, Vt as useNow, W as isError, Wt as count, X as useServices, Xt as withoutId, Y as useService, Yt as short, Z as PREVIEW, Zt as ApiError, _ as skep, _n as again, _t as image, a as restartService, an as SEVERITY, at as volumeTitle, b as networkName, bn as withNames, bt as withLabel, c as updateImage, cn as ended, ct as PAUSE, d as Effects, dn as sinceOf, dt as label, en as lineSocket, et as hasEnded, f as Preview, fn as slotOf, ft as labelUsers, g as quote, gn as now, gt as at, h as docker, hn as wanted, ht as scaleTargets, i as removeService, in as store, it as step$1, j as useApplications, jn as y, jt as useStore, k as concerns, kn as d, kt as serviceProblem, l as change$1, ln as isOfEarlierRun, lt as isPaused, m as facts, mn as trouble, mt as scaleRange, n as Title, nn as isAdmin, nt as shortName, o as rollBack, on as WORDS$3, ot as HostLink, p as differences, pn as taskName, pt as nextRun, q as Traits, qt as percent, r as canScale, rn as mayChange, rt as standbyState, s as scaleService, sn as bad, st as MAINTENANCE, t as Facts$1, tn as stream, tt as problemState, u as inspect, un as kindOf$1, ut as isWatching, v as Changes, vn as plainError, vt as restarted, w as setAvailability, wn as setParams, wt as Mark, x as TEXTS, xn as go, xt as refresh, y as NAMES$1, yn as shortError, yt as shortImage, z as isOnlyPlain, zt as copyText } from "./app.js";
 // \0rolldown/runtime.js
 var __defProp = Object.defineProperty;
 var __exportAll = (all, flags) => {
@@ -1265,7 +1265,7 @@ function Requests({ address, addresses, service, logs }) {
 		value.missing && a("p", {
 			class: "notice d-break",
 			role: "note",
-			children: withNodeNames(value.missing, store.Nodes)
+			children: withNames(value.missing, store.Nodes)
 		}),
 		a(List, {
 			name: "requests",
@@ -2027,7 +2027,7 @@ function Load({ query, extras, children }) {
 		children: [a("p", {
 			class: "error",
 			role: "alert",
-			children: ["The charts are missing: ", withNodeNames(error, store.Nodes)]
+			children: ["The charts are missing: ", error]
 		}), children]
 	});
 	if (!history) return a("div", {
@@ -2085,7 +2085,7 @@ function Figure({ title, kind, history, extras }) {
 	y(() => chart.current?.set(history), [history]);
 	y(() => chart.current?.draw(), [extras]);
 	const limit = extras.limit?.[kind];
-	const note = extras.target ? `target: ${FORMATS[kind](extras.target)}${kind === "cpu" ? " of a core" : ""}` : limit ? `limit of a task: ${FORMATS[kind](limit)}` : "";
+	const note = extras.target ? `target: ${FORMATS[kind](extras.target)}${kind === "cpu" ? " of a core" : ""}` : limit ? `limit of a task: ${FORMATS[kind](limit)}` : kind === "cpu" ? "100% is one core" : "";
 	return a("figure", {
 		class: "d-figure",
 		children: [
@@ -4240,6 +4240,138 @@ function ServiceLinks({ services, none }) {
 		})] }, s.ID)), services.length > MAX$1 && ` and ${services.length - MAX$1} more`]
 	});
 }
+// src/volumes/protect.tsx
+var PREFIX = "com.skep.protect.";
+var MAX_WARNINGS = 2;
+function ProtectionNotice() {
+	const { value, error } = useProtection();
+	if (!value || error) return error ? a("p", {
+		class: "notice bad",
+		role: "alert",
+		children: ["The protection is unknown: ", error]
+	}) : null;
+	const { IsProtected, Target, Time, Error, IsRehearsal } = value;
+	return a("section", {
+		class: "notice d-protection",
+		"aria-label": "Protection",
+		children: [a("p", { children: [
+			a(Mark, {
+				kind: Error ? "failed" : Target && !IsRehearsal ? "running" : "waiting",
+				label: ""
+			}),
+			" ",
+			!IsProtected && a($, { children: [a("b", { children: "Protection is off." }), " Only services with their own labels have standbys and backups."] }),
+			IsProtected && a($, { children: [
+				a("b", { children: "Protection is on." }),
+				" Services with volumes get standbys",
+				Target ? `, and nightly backups in ${Target}.` : ", but no backups."
+			] }),
+			Target && Time && a($, { children: [
+				" Their versions, secrets and images were last backed up ",
+				a(Ago, { time: Time }),
+				"."
+			] }),
+			IsRehearsal && a("span", {
+				class: "waiting",
+				children: " This swarm is a rehearsal, or its recovery has not ended, so it makes no backups."
+			}),
+			Error && a("span", {
+				class: "failed",
+				children: [" The backup of the stacks has failed: ", Error]
+			})
+		] }), mayChange() && a("span", {
+			class: "buttons",
+			children: [
+				!IsProtected && a("button", {
+					type: "button",
+					onClick: turnOn,
+					children: "Protect…"
+				}),
+				!Target && a("button", {
+					type: "button",
+					onClick: explainBackups,
+					children: "Add backups…"
+				}),
+				IsProtected && a("button", {
+					type: "button",
+					onClick: () => turnOff(!!Target),
+					children: "Turn off…"
+				})
+			]
+		})]
+	});
+}
+function turnOn() {
+	confirmAction({
+		title: "Give all stacks standbys?",
+		label: "Protect",
+		outlasts: true,
+		command: skep("protect"),
+		children: a("p", { children: "Each volume gets a copy on a second node, which takes over if the first one fails. This also applies to later services. A standby is not a backup." }),
+		run: () => change(true)
+	});
+}
+function turnOff(hasBackups) {
+	confirmAction({
+		title: "Turn off the protection?",
+		label: "Turn off",
+		danger: true,
+		outlasts: true,
+		typed: "off",
+		command: skep("protect", "--off"),
+		children: a("p", { children: ["Services get no further standbys and backups, unless their labels request them.", hasBackups && " The existing backups stay. The swarm forgets their key, so only your key file opens them."] }),
+		run: () => change(false)
+	});
+}
+function explainBackups() {
+	openDialog("Add backups", (close) => a($, { children: [
+		a("h2", { children: "Add backups" }),
+		a("p", { children: [
+			"Run this on your computer, with the ",
+			a("code", { children: "--host" }),
+			" or context of this swarm, and with the access keys of the bucket in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY:"
+		] }),
+		a(Copy, { text: "skep protect --to s3://BUCKET/PREFIX" }),
+		a("p", { children: "The target can also be a directory that all nodes have mounted. The command writes skep-recovery.key below ~/.config/skep. Keep a copy outside of these servers: nothing can be restored without it." }),
+		a("div", {
+			class: "buttons",
+			children: a("button", {
+				type: "button",
+				ref: first,
+				onClick: close,
+				children: "Close"
+			})
+		})
+	] }));
+}
+async function change(isOn) {
+	const { Version, Spec } = await get("/swarm");
+	const labels = { ...Spec["Labels"] };
+	const secret = labels[`${PREFIX}secret`];
+	if (isOn) labels[`${PREFIX}to`] ??= "none";
+	else for (const name of [
+		"to",
+		"secret",
+		"since"
+	]) delete labels[PREFIX + name];
+	await call("POST", `/swarm/update?version=${Version.Index}`, {
+		...Spec,
+		Labels: labels
+	});
+	refresh();
+	const warnings = (await get("/services")).flatMap(({ Spec, Protection }) => [
+		...Protection?.NoBackups ? [`${Spec["Name"]} gets no backups: ${Protection.NoBackups}.`] : [],
+		...Protection?.NoStandby ? [`${Spec["Name"]} gets no standby: ${Protection.NoStandby}.`] : [],
+		...Protection?.Tie ? [`${Spec["Name"]} fails over only with skep volume use: ${Protection.Tie}.`] : []
+	]);
+	for (const name of secret && !isOn ? [secret, `${secret}-stacks`] : []) await call("DELETE", `/secrets/${encodeURIComponent(name)}`).catch(() => {});
+	const more = warnings.length > MAX_WARNINGS ? [`skep protect prints all ${warnings.length} warnings.`] : [];
+	toast([
+		`Protection is ${isOn ? "on" : "off"}.`,
+		...warnings.slice(0, MAX_WARNINGS),
+		...more
+	].join(" "));
+}
 // src/screens/data.tsx
 function users(table, named, row) {
 	const labels = named.get(row.Name) ?? [];
@@ -4255,7 +4387,11 @@ function Labels({ of }) {
 		]
 	}) : null;
 }
-function columns(table, named) {
+function useBackupKeys(table) {
+	const secret = usePolled(table === "Secrets" && isAdmin() ? "/swarm" : void 0).value?.Spec.Labels?.[`${PREFIX}secret`];
+	return A(() => secret ? [secret, `${secret}-stacks`] : [], [secret]);
+}
+function columns(table, named, none) {
 	return [
 		{
 			id: "name",
@@ -4281,7 +4417,7 @@ function columns(table, named) {
 			width: "minmax(10rem, 3fr)",
 			cell: (d) => a($, { children: [a(ServiceLinks, {
 				services: users(table, named, d),
-				none: "no service"
+				none: none(d)
 			}), a(Labels, { of: named.get(d.Name) })] }),
 			sort: (d) => users(table, named, d).length,
 			first: -1
@@ -4312,7 +4448,13 @@ function All$1({ table }) {
 	const version = useStore(table, "Services");
 	const { value: services, error } = useServices();
 	const named = A(() => labelUsers(services ?? [], table), [services, table]);
-	const list = A(() => columns(table, named), [named, table]);
+	const keys = useBackupKeys(table);
+	const none = (row) => keys.includes(row.Name) ? "backups of the swarm" : "no service";
+	const list = A(() => columns(table, named, none), [
+		named,
+		table,
+		keys
+	]);
 	if (!services && !error && store[table].size > 0) return a(Pending, { error: void 0 });
 	const noun = table === "Secrets" ? "secret" : "config";
 	return a(List, {
@@ -4324,7 +4466,8 @@ function All$1({ table }) {
 		actions: mayChange() ? [{
 			key: "Delete",
 			label: "remove",
-			run: (d) => removeObject(noun, d, named.get(d.Name)?.map((user) => user.id))
+			run: (d) => removeObject(noun, d, named.get(d.Name)?.map((user) => user.id)),
+			when: (d) => !keys.includes(d.Name)
 		}] : [],
 		fields: (d) => ({
 			name: d.Name,
@@ -4338,7 +4481,7 @@ function All$1({ table }) {
 		}), a("span", {
 			class: "line2",
 			children: [
-				users(table, named, d).map((s) => s.Name).join(", ") || "no service",
+				users(table, named, d).map((s) => s.Name).join(", ") || none(d),
 				" · ",
 				a(Ago, { time: d.Created })
 			]
@@ -5424,17 +5567,12 @@ function Buttons({ node }) {
 		"pause",
 		"drain"
 	].filter((a) => a !== node.Availability);
-	const labels = {
-		active: "Activate",
-		pause: "Pause",
-		drain: "Drain"
-	};
 	return a("span", {
 		class: "buttons d-below",
 		children: [others.map((a$1) => a("button", {
 			type: "button",
 			onClick: () => setAvailability(node, a$1),
-			children: [labels[a$1], "…"]
+			children: [TEXTS[a$1].label, "…"]
 		}, a$1)), node.State !== "ready" && a("button", {
 			type: "button",
 			onClick: () => removeNode(node),
@@ -5460,7 +5598,7 @@ function Overview({ node }) {
 		["CPU", a(Meter, {
 			share: (load?.[0] ?? 0) / cores,
 			mark: cpu / cores,
-			text: `${load ? percent(load[0] / cores) : "unknown"} of ${node.Cpus} cores${cpu ? `, ${cpu} reserved` : ""}`
+			text: `${load ? load[0].toFixed(2) : "unknown"} of ${node.Cpus} cores${cpu ? `, ${cpu} reserved` : ""}`
 		})],
 		["Memory", a(Meter, {
 			share: (load?.[1] ?? 0) / size,
@@ -6794,78 +6932,199 @@ function targets(nodes, from) {
 }
 function leaving(node, records, forecast, serviceName) {
 	const moves = (forecast.Moves ?? []).filter((m) => m.From === node.ID && m.To !== node.ID);
-	const rows = [...moves, ...(forecast.Waits ?? []).map((w) => ({
+	const waiting = (forecast.Waits ?? []).map((w) => ({
 		...w,
-		To: w.From === node.ID ? w.MoveTo ?? "" : ""
-	}))];
+		To: w.From === node.ID ? w.MoveTo ?? "" : "",
+		waits: true
+	}));
+	const rows = [...moves.map((m) => ({
+		...m,
+		waits: false
+	})), ...waiting];
 	const found = new Map();
 	for (const record of records.filter((r) => r.NodeID === node.ID && r.Services.length > 0)) {
 		const own = rows.filter((row) => record.Services.includes(serviceName(row.Service)));
-		const to = (own.find((row) => row.To && record.Name.match(/\d+/g)?.includes(String(row.Slot))) ?? own.find((row) => row.To))?.To ?? forecast.Idle?.find((row) => row.Volumes.includes(record.Name))?.MoveTo;
+		const planned = own.find((row) => row.To && record.Name.match(/\d+/g)?.includes(String(row.Slot))) ?? own.find((row) => row.To);
+		const idle = forecast.Idle?.find((row) => row.Volumes.includes(record.Name));
+		const standby = forecast.Standbys?.find((row) => row.Volumes.includes(record.Name));
+		const to = standby?.FailsOver ? "" : planned?.To ?? idle?.MoveTo ?? "";
+		const waits = own.length > 0 ? own.some((row) => row.waits) : idle && !!idle.NeedsFiles;
 		found.set(record.Name, {
 			volume: record.Name,
+			title: volumeTitle(record),
 			services: record.Services,
 			idle: own.length === 0,
-			to: to ?? ""
+			to,
+			waits,
+			standby
 		});
 	}
-	for (const move of moves) for (const volume of move.Volumes ?? []) if (!found.has(volume) && !volume.includes("{{")) found.set(volume, {
-		volume,
-		services: [serviceName(move.Service)],
-		idle: false,
-		to: move.To
-	});
+	for (const move of moves) for (const volume of move.Volumes ?? []) {
+		if (found.has(volume) || volume.includes("{{")) continue;
+		found.set(volume, {
+			volume,
+			title: volume,
+			services: [serviceName(move.Service)],
+			idle: false,
+			to: move.To,
+			waits: false,
+			standby: void 0
+		});
+	}
 	return [...found.values()].map((one) => node.State === "ready" ? one : {
 		...one,
 		to: ""
 	});
 }
+function fate({ title, services, idle, waits, standby }, node, nodeName) {
+	const users = services.join(", ");
+	if (standby?.To && !standby.Reason) {
+		const delay = standby.FailsOver ? "" : " It is not up to date, so that can take long.";
+		return `${users} ${idle ? "has no task at present" : "stops"}, and its standby on ${nodeName(standby.To)} gets the last changes of ${title} and takes over.${delay}`;
+	}
+	const task = waits === void 0 ? "" : ` The next task of ${users} ${waits ? "waits for them" : "starts elsewhere without them"}.`;
+	return `The files of ${title} stay on ${node.Name}.${task}${standby?.Reason ? ` No standby takes over: ${standby.Reason}.` : ""}`;
+}
+function afterTakeovers(node, forecast, volumes, serviceName) {
+	const [Moves, Waits] = [[...forecast.Moves ?? []], []];
+	for (const wait of forecast.Waits ?? []) {
+		const own = volumes.filter(({ services, standby }) => services.includes(serviceName(wait.Service)) && (standby?.Service !== wait.Service || standby.Slot === wait.Slot));
+		const To = wait.NeedsFiles && own.every((one) => one.standby?.FailsOver) && own[0]?.standby?.To;
+		if (To) Moves.push({
+			...wait,
+			From: node.ID,
+			To,
+			FailsOver: true
+		});
+		else Waits.push(wait);
+	}
+	return {
+		...forecast,
+		Moves,
+		Waits
+	};
+}
+function standbysOn(node, volumes) {
+	const titles = volumes.filter((v) => v.Standby?.NodeID === node.ID).map(volumeTitle);
+	return titles.length > 0 ? [`${node.Name} has the standby of ${titles.join(", ")}. No failover is possible until another node has a copy.`] : [];
+}
+function losses(node, volumes, nodeName, now) {
+	return volumes.filter((v) => v.NodeID === node.ID).map((v) => {
+		const standby = v.Standby ? ` Its standby ${standbyState(v.Standby, nodeName).text}.` : "";
+		const users = v.Services.length > 0 ? ` ${v.Services.join(", ")} will ${v.Protected ? "wait for its files" : "run without its files"}.` : "";
+		return `The swarm loses the current files of ${volumeTitle(v)}. Last backup: ${backupState(v.Backup, now).text}.${standby}${users}`;
+	});
+}
+function returns(node, volumes, nodeName) {
+	return volumes.filter((v) => v.Services.length > 0 && v.Copies?.some((copy) => copy.IsDirectory && copy.NodeID === node.ID)).map((v) => `The managers may then bring ${volumeTitle(v)} back from ${nodeName(v.NodeID)} to its directory on ${node.Name}. That briefly interrupts ${v.Services.join(", ")}.`);
+}
+// src/volumes/node.tsx
+function NodeChange({ node, availability, close }) {
+	const { label, note } = TEXTS[availability];
+	return a(Confirm, {
+		title: `${label} ${node.Name}?`,
+		label,
+		close,
+		run: () => applyAvailability(node, availability),
+		command: docker("node", "update", "--availability", availability, node.Name),
+		children: [
+			a("p", { children: note }),
+			a(Preview, { request: {
+				Node: node.ID,
+				Availability: availability
+			} }),
+			a(DataNotes, { find: (volumes) => availability === "active" ? returns(node, volumes, nodeName) : standbysOn(node, volumes) })
+		]
+	});
+}
+function RemoveNode({ node, close }) {
+	const isManager = (node.Role ?? "worker") !== "worker";
+	const run = async () => {
+		if (isManager) await updateNode(node, { Role: "worker" });
+		await call("DELETE", `/nodes/${node.ID}`);
+		toast(`${node.Name} is removed.`);
+	};
+	const commands = [...isManager ? [docker("node", "demote", node.Name)] : [], docker("node", "rm", node.Name)];
+	return a(Confirm, {
+		title: `Remove ${node.Name} from the swarm?`,
+		label: isManager ? "Demote and remove" : "Remove",
+		danger: true,
+		typed: node.Name,
+		close,
+		run,
+		command: commands.join(" &&\n"),
+		children: [
+			a("p", { children: "To return, the node must join again." }),
+			a(DataNotes, { find: (volumes) => [...losses(node, volumes, nodeName, now()), ...standbysOn(node, volumes)] }),
+			a(Preview, { request: {
+				Node: node.ID,
+				Remove: true
+			} })
+		]
+	});
+}
+function DataNotes({ find }) {
+	const { value, error } = useVolumes();
+	if (error) return a("p", {
+		class: "waiting",
+		children: ["The effect on volumes is unknown: ", error]
+	});
+	if (!value) return a("p", {
+		class: "faint",
+		"aria-busy": "true",
+		children: "Reading the volumes…"
+	});
+	return a($, { children: find(value).map((text) => a("p", {
+		class: "waiting d-break",
+		children: text
+	}, text)) });
+}
 // src/volumes/drain.tsx
+var serviceName = (id) => store.Services.get(id)?.Name ?? id;
 async function find(node) {
 	const [records, forecast] = await again(() => Promise.all([get("/skep/v1/swarm-volumes"), call("POST", "/skep/v1/forecast", {
 		Node: node.ID,
 		Availability: "drain"
 	})]));
-	return leaving(node, records, forecast, (id) => store.Services.get(id)?.Name ?? id).map((one) => {
-		const standby = forecast.Standbys?.find((s) => s.FailsOver && s.Volumes.includes(one.volume));
-		return standby ? {
-			...one,
-			to: "",
-			standby: standby.To
-		} : one;
-	});
+	const volumes = leaving(node, records, forecast, serviceName);
+	return [afterTakeovers(node, forecast, volumes, serviceName), volumes];
 }
 function Drain({ node, close }) {
 	const [volumes, setVolumes] = s();
+	const [forecast, setForecast] = s();
 	const [error, setError] = s("");
 	const [moved] = s(() => new Set());
 	const { move, follow, signal } = useFollower(`${node.Name} was not drained. The managers finish the move that has begun.`);
-	y(() => void find(node).then(setVolumes, (cause) => setError(cause.message)), [node.ID]);
+	y(() => void find(node).then(([effects, found]) => {
+		setForecast(effects);
+		setVolumes((chosen) => chosen ?? found);
+	}, (cause) => setError(cause.message)), [node.ID, moved.size]);
+	const change = (volume, fields) => setVolumes((all) => all?.map((one) => one.volume === volume ? {
+		...one,
+		...fields
+	} : one));
 	const open = (volumes ?? []).filter((one) => !moved.has(one.volume));
 	const moving = open.filter((one) => one.to);
 	const run = async () => {
-		for (const { volume, to } of moving) {
+		for (const { volume, to, flags = [] } of moving) {
 			if (moved.has(volume)) continue;
 			try {
 				const begun = await call("POST", movePath(volume), {
 					Node: to,
-					From: node.ID
+					From: node.ID,
+					...permits(flags)
 				});
 				for (const name of (await follow(volume, begun.ID)).Volumes) moved.add(name);
 			} catch (cause) {
 				const { message } = cause;
-				const advice = message.includes("--replace") ? `. First move ${volume} on the screen Volumes.` : "";
-				throw new Error(`${node.Name} was not drained: ${message}${advice}`);
+				change(volume, { refusal: message });
+				throw new Error(`${node.Name} was not drained: ${message}`);
 			}
 			signal.throwIfAborted();
 		}
 		await applyAvailability(node, "drain");
 	};
-	const choose = (volume, to) => setVolumes((all) => all?.map((one) => one.volume === volume ? {
-		...one,
-		to
-	} : one));
-	const commands = [...moving.map((one) => skep("volume", "move", one.volume, nodeName(one.to))), (moving.length > 0 ? skep : docker)("node", "update", "--availability", "drain", node.Name)];
+	const commands = [...moving.map((one) => skep("volume", "move", ...one.flags ?? [], one.volume, nodeName(one.to))), (moving.length > 0 ? skep : docker)("node", "update", "--availability", "drain", node.Name)];
 	return a(Confirm, {
 		title: `Drain ${node.Name}?`,
 		label: moving.length > 0 ? "Move and drain" : "Drain",
@@ -6891,59 +7150,50 @@ function Drain({ node, close }) {
 				children: [open.map((one) => a(Offer, {
 					node,
 					one,
-					onChange: (to) => choose(one.volume, to)
-				}, one.volume)), open.length > 1 && a("p", {
+					onChange: (fields) => change(one.volume, fields)
+				}, one.volume)), moving.length > 1 && a("p", {
 					class: "soft",
 					children: "Volumes of the same task move together, to the node of the first one."
 				})]
 			}),
+			a(DataNotes, { find: (all) => standbysOn(node, all) }),
 			a(Progress, { move }),
 			moving.length > 0 && a("p", {
 				class: "soft",
 				children: "The forecast for a drain without these moves:"
 			}),
-			moving.length === 0 && open.some((one) => one.standby) && a("p", {
-				class: "soft",
-				children: "The forecast for the seconds until the takeover:"
-			}),
-			a(Preview, { request: {
-				Node: node.ID,
-				Availability: "drain"
-			} }, moved.size)
+			forecast && a(Effects, { forecast })
 		]
 	});
 }
 function Offer({ node, one, onChange }) {
-	const users = one.services.join(", ");
-	if (one.standby) return a("p", { children: [
-		users,
-		" ",
-		one.idle ? "has no task at present" : "stops",
-		", and its standby on ",
-		nodeName(one.standby),
-		" gets the last changes of ",
-		one.volume,
-		" and takes over."
+	const note = a("p", {
+		class: one.standby?.FailsOver ? void 0 : "waiting",
+		children: fate(one, node, nodeName)
+	});
+	if (one.standby?.FailsOver || node.State !== "ready") return note;
+	const label = `Move ${one.title} of ${one.services.join(", ")}${one.idle ? " (no task at present)" : ""} first, to`;
+	const choose = (to) => onChange({
+		to,
+		flags: [],
+		refusal: ""
+	});
+	return a("div", { children: [
+		a(NodeChoice, {
+			label,
+			none: `Leave it on ${node.Name}`,
+			nodes: targets(store.Nodes.values(), node.ID),
+			value: one.to,
+			onChange: choose
+		}),
+		a(Permissions, {
+			all: ["--replace", "--repin"],
+			error: one.refusal ?? "",
+			chosen: one.flags ?? [],
+			onChange: (flags) => onChange({ flags })
+		}),
+		!one.to && note
 	] });
-	const nodes = node.State === "ready" ? targets(store.Nodes.values(), node.ID) : [];
-	return a("div", { children: [a(NodeChoice, {
-		label: `Move ${one.volume} of ${users}${one.idle ? " (no task at present)" : ""} first, to`,
-		none: `Leave it on ${node.Name}`,
-		nodes,
-		value: one.to,
-		onChange
-	}), !one.to && a("p", {
-		class: "waiting",
-		children: [
-			"The files of ",
-			one.volume,
-			" stay on ",
-			node.Name,
-			". The next task of ",
-			users,
-			" waits for them, or starts elsewhere without them."
-		]
-	})] });
 }
 // src/volumes/backup.tsx
 var backupsPath = (volume, work) => `/skep/v1/swarm-backups/${encodeURIComponent(volume)}/${work}`;
@@ -7000,7 +7250,7 @@ function checkBackups({ Name, Backup: schedule }) {
 }
 // src/volumes/move.tsx
 function moveVolume(volume, node = "") {
-	openDialog(`Move ${volume.Name}`, (close) => a(MoveDialog, {
+	openDialog(`Move ${volumeTitle(volume)}`, (close) => a(MoveDialog, {
 		volume,
 		node,
 		close
@@ -7028,7 +7278,7 @@ function MoveDialog({ volume, node, close }) {
 	};
 	const from = nodeName(volume.NodeID);
 	return a(Confirm, {
-		title: `Move ${volume.Name}?`,
+		title: `Move ${volumeTitle(volume)}?`,
 		label: "Move",
 		close,
 		run,
@@ -7062,137 +7312,13 @@ function MoveDialog({ volume, node, close }) {
 		]
 	});
 }
-// src/volumes/protect.tsx
-var PREFIX = "com.skep.protect.";
-var MAX_WARNINGS = 2;
-function ProtectionNotice() {
-	const { value, error } = useProtection();
-	if (!value || error) return error ? a("p", {
-		class: "notice bad",
-		role: "alert",
-		children: ["The protection is unknown: ", error]
-	}) : null;
-	const { IsProtected, Target, Time, Error, IsRehearsal } = value;
-	return a("section", {
-		class: "notice d-protection",
-		"aria-label": "Protection",
-		children: [a("p", { children: [
-			a(Mark, {
-				kind: Error ? "failed" : Target && !IsRehearsal ? "running" : "waiting",
-				label: ""
-			}),
-			" ",
-			!IsProtected && a($, { children: [a("b", { children: "Protection is off." }), " Only services with their own labels have standbys and backups."] }),
-			IsProtected && a($, { children: [
-				a("b", { children: "Protection is on." }),
-				" Services with volumes get standbys",
-				Target ? `, and nightly backups in ${Target}.` : ", but no backups."
-			] }),
-			Target && Time && a($, { children: [
-				" Their versions, secrets and images were last backed up ",
-				a(Ago, { time: Time }),
-				"."
-			] }),
-			IsRehearsal && a("span", {
-				class: "waiting",
-				children: " This swarm is a rehearsal, or its recovery has not ended, so it makes no backups."
-			}),
-			Error && a("span", {
-				class: "failed",
-				children: [" The backup of the stacks has failed: ", Error]
-			})
-		] }), mayChange() && a("span", {
-			class: "buttons",
-			children: [
-				!IsProtected && a("button", {
-					type: "button",
-					onClick: turnOn,
-					children: "Protect…"
-				}),
-				!Target && a("button", {
-					type: "button",
-					onClick: explainBackups,
-					children: "Add backups…"
-				}),
-				IsProtected && a("button", {
-					type: "button",
-					onClick: () => turnOff(!!Target),
-					children: "Turn off…"
-				})
-			]
-		})]
-	});
-}
-function turnOn() {
-	confirmAction({
-		title: "Give all stacks standbys?",
-		label: "Protect",
-		outlasts: true,
-		command: skep("protect"),
-		children: a("p", { children: "Each volume gets a copy on a second node, which takes over if the first one fails. This also applies to later services. A standby is not a backup." }),
-		run: () => change(true)
-	});
-}
-function turnOff(hasBackups) {
-	confirmAction({
-		title: "Turn off the protection?",
-		label: "Turn off",
-		danger: true,
-		outlasts: true,
-		typed: "off",
-		command: skep("protect", "--off"),
-		children: a("p", { children: ["Services get no further standbys and backups, unless their labels request them.", hasBackups && " The existing backups stay. The swarm forgets their key, so only your key file opens them."] }),
-		run: () => change(false)
-	});
-}
-function explainBackups() {
-	openDialog("Add backups", (close) => a($, { children: [
-		a("h2", { children: "Add backups" }),
-		a("p", { children: "Run this on your computer, with the access keys of the bucket in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY:" }),
-		a(Copy, { text: "skep protect --to s3://BUCKET/PREFIX" }),
-		a("p", { children: "The target can also be a directory that all nodes have mounted. The command writes skep-recovery.key below ~/.config/skep. Keep a copy outside of these servers: nothing can be restored without it." }),
-		a("div", {
-			class: "buttons",
-			children: a("button", {
-				type: "button",
-				ref: first,
-				onClick: close,
-				children: "Close"
-			})
-		})
-	] }));
-}
-async function change(isOn) {
-	const { Version, Spec } = await get("/swarm");
-	const labels = { ...Spec["Labels"] };
-	const secret = labels[`${PREFIX}secret`];
-	if (isOn) labels[`${PREFIX}to`] ??= "none";
-	else for (const name of [
-		"to",
-		"secret",
-		"since"
-	]) delete labels[PREFIX + name];
-	await call("POST", `/swarm/update?version=${Version.Index}`, {
-		...Spec,
-		Labels: labels
-	});
-	refresh();
-	const warnings = (await get("/services")).flatMap(({ Spec, Protection }) => [
-		...Protection?.NoBackups ? [`${Spec["Name"]} gets no backups: ${Protection.NoBackups}.`] : [],
-		...Protection?.NoStandby ? [`${Spec["Name"]} gets no standby: ${Protection.NoStandby}.`] : [],
-		...Protection?.Tie ? [`${Spec["Name"]} fails over only with skep volume use: ${Protection.Tie}.`] : []
-	]);
-	for (const name of secret && !isOn ? [secret, `${secret}-stacks`] : []) await call("DELETE", `/secrets/${encodeURIComponent(name)}`).catch(() => {});
-	const more = warnings.length > MAX_WARNINGS ? [`skep protect prints all ${warnings.length} warnings.`] : [];
-	toast([
-		`Protection is ${isOn ? "on" : "off"}.`,
-		...warnings.slice(0, MAX_WARNINGS),
-		...more
-	].join(" "));
-}
 // src/volumes/restore.tsx
-var describe = (backup) => `${moment$1(seconds(backup.Time))} (${duration(now() - seconds(backup.Time))} ago, ${bytes(backup.Size)})`;
+var describe = (backup) => `${moment$1(seconds(backup.Time))} (${duration(now() - seconds(backup.Time))} ago, ${bytes(backup.Size)}${backup.Damage ? ", damaged" : ""})`;
 var keyOf = (backup) => `${backup.Time} ${backup.Origin}`;
+var exactly = (backup) => backup && {
+	Until: Math.floor(seconds(backup.Time)),
+	Origin: backup.Origin
+};
 function useAnswer(target, body) {
 	const key = body && JSON.stringify(body);
 	const [state, setState] = s({});
@@ -7211,12 +7337,13 @@ function useAnswer(target, body) {
 	return state.key === key ? state : {};
 }
 function restoreVolume(volume) {
-	openDialog(`Restore ${volume.Name}`, (close) => a(Restore, {
+	openDialog(`Restore ${volumeTitle(volume)}`, (close) => a(Restore, {
 		volume,
 		close
 	}));
 }
-function Restore({ volume: { Name, NodeID }, close }) {
+function Restore({ volume, close }) {
+	const { Name, NodeID } = volume;
 	const [node, setNode] = s("");
 	const [picked, setPicked] = s("");
 	const [flags, setFlags] = s([]);
@@ -7224,17 +7351,20 @@ function Restore({ volume: { Name, NodeID }, close }) {
 	const listed = useAnswer(backupsPath(Name, "list"), { Node: node });
 	const backups = (listed.answer?.Backups ?? []).filter((b) => !b.Damaged).toReversed();
 	const backup = backups.find((b) => keyOf(b) === picked);
-	const selection = backup ? {
-		Until: Math.floor(seconds(backup.Time)),
-		Origin: backup.Origin
-	} : {};
 	const body = backups.length > 0 ? {
 		Node: node,
-		...selection,
+		...exactly(backup),
 		...permits(flags)
 	} : void 0;
 	const { answer: chosen, error = listed.error ?? "" } = useAnswer(backupsPath(Name, "choose"), body);
 	const run = async () => {
+		if (chosen?.Services.length === 0) {
+			await call("POST", backupsPath(Name, "to-volume"), {
+				Node: chosen.NodeID,
+				...exactly(chosen.Backups[0])
+			}).finally(refresh);
+			return toast(`${Name}: restored on ${chosen.Hostname}.`);
+		}
 		const begun = await call("POST", backupsPath(Name, "restore"), {
 			...body,
 			Node: chosen?.NodeID,
@@ -7253,10 +7383,11 @@ function Restore({ volume: { Name, NodeID }, close }) {
 		...flags
 	];
 	return a(Confirm, {
-		title: `Restore ${Name}?`,
+		title: `Restore ${volumeTitle(volume)}?`,
 		label: "Restore",
 		danger: true,
-		typed: Name,
+		outlasts: volume.Services.length === 0,
+		typed: shortName(volume),
 		close,
 		run,
 		disabled: !chosen,
@@ -7282,7 +7413,7 @@ function Restore({ volume: { Name, NodeID }, close }) {
 					}),
 					a(NodeChoice, {
 						label: "Node",
-						none: `${nodeName(NodeID)}, which has the volume`,
+						none: "Chosen by the managers",
 						nodes: targets(store.Nodes.values(), NodeID),
 						value: node,
 						onChange: setNode
@@ -7299,7 +7430,11 @@ function Restore({ volume: { Name, NodeID }, close }) {
 				class: "error",
 				role: "alert",
 				children: error
-			}) : chosen ? a(Question, { chosen }) : listed.answer && !body ? a("p", {
+			}) : chosen ? a(Question, {
+				volume,
+				chosen,
+				listed: backups
+			}) : listed.answer && !body ? a("p", {
 				class: "error",
 				role: "alert",
 				children: [Name, " has no readable backup."]
@@ -7308,29 +7443,45 @@ function Restore({ volume: { Name, NodeID }, close }) {
 				"aria-busy": "true",
 				children: "Reading the backups…"
 			}),
+			volume.Backup?.Problem && a("p", {
+				class: "waiting d-break",
+				children: volume.Backup.Problem.Text
+			}),
 			a(Progress, { move })
 		]
 	});
 }
-function Question({ chosen }) {
+function Question({ volume, chosen, listed }) {
+	const damage = listed.find((one) => chosen.Backups.some((b) => b.Volume === one.Volume && keyOf(b) === keyOf(one)))?.Damage;
 	const stopped = chosen.Services.filter((s) => s.HasTask).map((s) => s.Name).join(", ");
 	return a("div", {
 		class: "d-forecast",
 		role: "status",
-		children: [chosen.Backups.map((b) => a("p", { children: [
-			a("b", { children: b.Volume }),
-			" on ",
-			chosen.Hostname,
-			" gets the files of ",
-			describe(b),
-			"."
-		] }, b.Volume)), a("p", { children: [stopped && `This restarts ${stopped} on ${chosen.Hostname}. `, "Replaced files are kept for a day."] })]
+		children: [
+			chosen.Backups.map((b) => a("p", { children: [
+				a("b", { children: b.Volume === volume.Name ? volumeTitle(volume) : b.Volume }),
+				" on ",
+				chosen.Hostname,
+				" gets the files of ",
+				describe(b),
+				"."
+			] }, b.Volume)),
+			damage && a("p", {
+				class: "failed",
+				children: [
+					"This backup is damaged: ",
+					damage,
+					"."
+				]
+			}),
+			a("p", { children: [stopped && `This restarts ${stopped} on ${chosen.Hostname}. `, "Replaced files are kept for a day."] })
+		]
 	});
 }
 // src/volumes/screen.tsx
 var holder = (v) => v.NodeID ? nodeName(v.NodeID) : "";
 var canMove = (v) => v.Services.length > 0 && !v.move;
-var canRestore = (v) => !!v.Backup?.IsScheduled && !v.Backup.IsDump && !v.move;
+var canRestore = (v) => !!v.Backup && (v.Backup.IsScheduled || v.Services.length === 0) && !v.Backup.IsDump && !v.move;
 var canBackUp = (v) => !!v.Backup?.IsScheduled && !v.move;
 var stateWord = (v) => v.text || "backed up";
 var Words = ({ state }) => a("span", {
@@ -7353,7 +7504,7 @@ var Users = ({ volume: v }) => v.Services.length > 0 ? a($, { children: v.Servic
 var Holder = ({ volume: v }) => v.move ? a(Words, { state: {
 	kind: "starting",
 	text: step$1(v.move, nodeName)
-} }) : v.kind === "lost" || v.Missing ? a(Words, { state: v }) : a($, { children: holder(v) });
+} }) : v.kind === "lost" || v.Problems[0]?.Reason === "files-missing" ? a(Words, { state: v }) : a($, { children: holder(v) });
 var COLUMNS = [
 	{
 		id: "state",
@@ -7599,8 +7750,10 @@ var details_exports = __exportAll({
 	Keys: () => Keys,
 	LogsScreen: () => LogsScreen,
 	Networks: () => Networks,
+	NodeChange: () => NodeChange,
 	NodeScreen: () => NodeScreen,
 	Nodes: () => Nodes,
+	RemoveNode: () => RemoveNode,
 	Secrets: () => Secrets,
 	ServiceScreen: () => ServiceScreen,
 	Services: () => Services,
@@ -7610,4 +7763,4 @@ var details_exports = __exportAll({
 	VolumeScreen: () => VolumeScreen,
 	Volumes: () => Volumes
 });
-export { Cluster, Configs, Drain, Events, Failures, HostScreen, Hosts, Keys, LogsScreen, Networks, NodeScreen, Nodes, Secrets, ServiceScreen, Services, StackScreen, StacksScreen, ThisHost, VolumeScreen, Volumes, FORMATS as n, details_exports as t };
+export { Cluster, Configs, Drain, Events, Failures, HostScreen, Hosts, Keys, LogsScreen, Networks, NodeChange, NodeScreen, Nodes, RemoveNode, Secrets, ServiceScreen, Services, StackScreen, StacksScreen, ThisHost, VolumeScreen, Volumes, FORMATS as n, details_exports as t };
