@@ -19,6 +19,7 @@ pub mod duration;
 pub mod encoding;
 pub mod hostport;
 pub mod key_file;
+pub mod natural;
 pub mod retention;
 pub mod signal;
 pub mod size;

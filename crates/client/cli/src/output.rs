@@ -3,7 +3,6 @@
 pub mod human;
 pub mod indent;
 pub mod list;
-pub mod natural;
 pub mod order;
 pub mod table;
 pub mod time;
@@ -12,6 +11,8 @@ pub mod typed;
 use std::fmt;
 use std::io::{IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
+
+pub use skep_units::natural;
 
 use crate::app::Failure;
 use crate::grammar::Matches;

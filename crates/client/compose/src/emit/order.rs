@@ -66,14 +66,14 @@ pub(super) fn fields<'a>(node: &'a YamlNode, path: &[&str]) -> Vec<(&'a String, 
     let mut all: Vec<(&String, &MappingEntry)> = node.entries().collect();
     all.sort_by(|&(a, _), &(b, _)| {
         let group = (a.starts_with("x-"), position(a)).cmp(&(b.starts_with("x-"), position(b)));
-        group.then_with(|| if is_service { sorted_as(a).cmp(sorted_as(b)) } else { natural(a, b) })
+        group.then_with(|| if is_service { sorted_as(a).cmp(sorted_as(b)) } else { like_yaml(a, b) })
     });
     all
 }
 
 /// Compares two names like Docker's YAML library: letters come after other characters, and numbers are compared by value, so that `web2`
 /// comes before `web10`.
-fn natural(a: &str, b: &str) -> Ordering {
+fn like_yaml(a: &str, b: &str) -> Ordering {
     let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
     let Some(at) = a.iter().zip(&b).position(|(x, y)| x != y) else { return a.len().cmp(&b.len()) };
     let follows_digit = at > 0 && a[at - 1].is_ascii_digit();
@@ -109,7 +109,7 @@ fn natural(a: &str, b: &str) -> Ordering {
 
 #[cfg(test)]
 mod tests {
-    use super::natural;
+    use super::like_yaml;
 
     #[test]
     fn numbers_in_names_are_compared_by_value() {
@@ -120,7 +120,7 @@ mod tests {
         ];
         let mut sorted = names.to_vec();
         sorted.reverse();
-        sorted.sort_by(|a, b| natural(a, b));
+        sorted.sort_by(|a, b| like_yaml(a, b));
         assert_eq!(sorted, names);
     }
 }

@@ -55,17 +55,9 @@ async fn service_named(app: &ApiState, target: String) -> Handled<Option<Arc<Ser
     Ok(existing(services::fetch(app, ControlRequest::GetService { target }).await)?.and_then(|mut found| found.pop()))
 }
 
-/// Returns a key that puts `web2` before `web10`, as `service ls` does.
-fn natural(name: &str) -> Vec<u8> {
-    let runs = name.as_bytes().chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit());
-    // A name has at most 63 characters.
-    let zeros = |run: &[u8]| if run[0].is_ascii_digit() { 63_usize.saturating_sub(run.len()) } else { 0 };
-    runs.flat_map(|run| std::iter::repeat_n(b'0', zeros(run)).chain(run.iter().copied())).collect()
-}
-
 async fn sorted_services(app: &ApiState) -> Handled<Vec<Arc<Service>>> {
     let mut all = services::fetch(app, ControlRequest::ListServices).await?;
-    all.sort_by_cached_key(|service| natural(&service.spec.name));
+    all.sort_by(|a, b| skep_units::natural::compare(&a.spec.name, &b.spec.name));
     Ok(all)
 }
 
