@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::answers::{Probe, WatchedAddress};
 use crate::control::{Code, ControlError};
+use crate::operation::{Operation, RestoreStage};
 use crate::spec::ServiceSpec;
 use crate::{TaskId, Time};
 
@@ -160,12 +161,30 @@ pub struct Deploy {
     /// Addresses that still have to answer with the new version.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub addresses: Vec<WatchedAddress>,
+    /// Set if it stops, starts or restores the stack.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub operation: Option<Operation>,
+    /// The progress of that operation, for its user. Oldest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
 }
 
 impl Deploy {
-    /// Returns this deploy and the earlier ones, newest first.
+    /// False for a stop or a start, which are no part of the history.
+    #[must_use]
+    pub fn makes_version(&self) -> bool {
+        !matches!(self.operation, Some(Operation::Stop { .. } | Operation::Start))
+    }
+
+    /// True for a restore that has not begun to start the services.
+    #[must_use]
+    pub fn is_restoring(&self) -> bool {
+        matches!(&self.operation, Some(Operation::Restore(restore)) if restore.stage != RestoreStage::Starting)
+    }
+
+    /// Returns this deploy and the earlier ones, as far as they make versions. Newest first.
     pub fn records(&self) -> impl Iterator<Item = DeployRecord> {
-        std::iter::once(self.record).chain(self.earlier.iter().copied())
+        self.makes_version().then_some(self.record).into_iter().chain(self.earlier.iter().copied())
     }
 
     /// Returns the error for another deploy of the stack before the end of this one.
@@ -214,6 +233,9 @@ pub struct DeployOrder {
     /// The origin of the specs.
     #[serde(default)]
     pub origin: DeployOrigin,
+    /// See [`Deploy::operation`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<Operation>,
 }
 
 /// The client's statement about a deploy, for the history. Each field may be empty.

@@ -51,6 +51,7 @@ pub mod names;
 pub mod net;
 pub mod netreport;
 pub mod object;
+pub mod operation;
 pub mod pace;
 pub mod page;
 pub mod path;

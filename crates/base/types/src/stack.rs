@@ -15,8 +15,8 @@ use crate::{NetworkId, ServiceId, Time};
 pub const KEY_LABEL: &str = "com.skep.stack.key";
 /// Label of a secret or config with the digest of its content.
 pub const DIGEST_LABEL: &str = "com.skep.stack.digest";
-/// Label of a service that `stack stop` has stopped, with its number of replicas. With 0, it only ends the sleep of a service, and the
-/// managers remove it.
+/// Label of a service that `stack stop` has stopped, with its number of replicas. A global service with it has no tasks. With 0, it only
+/// ends the sleep of a service, and the managers remove it.
 pub const STOPPED_LABEL: &str = "com.skep.stopped";
 /// The label of a service whose files request `start-first`. Its spec does not show whether that order is only the default.
 pub const START_FIRST_LABEL: &str = "com.skep.start-first";

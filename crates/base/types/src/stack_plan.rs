@@ -2,15 +2,17 @@
 
 mod places;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub use self::places::{FileFacts, NodeFiles, Obstacle, PathFact, PlacementCause, PlannedDirectory};
 use crate::deploy::{DeployOrder, OrderedService, StepDependency};
 use crate::file::{FileKind, FileSpec, StoredFile};
 use crate::object::Service;
+use crate::operation::{BackupSelection, Operation, VolumeRestore};
 use crate::spec::ServiceSpec;
 use crate::stack::{Stack, StackNetwork};
+use crate::stored_backup::StoredBackup;
 use crate::{FileId, NetworkId, NodeId, Time};
 
 /// The state that a stack should have.
@@ -29,6 +31,25 @@ pub enum StackGoal {
     },
     /// No services, networks, secrets and configs. Volumes stay.
     Removed,
+    /// The present services, without tasks.
+    Stopped,
+    /// The present services, with the tasks that they had before they were stopped.
+    Started,
+    /// The files of backups, with the version of their time.
+    Restored(RestoreGoal),
+}
+
+/// The backups to which a stack returns.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct RestoreGoal {
+    /// The versions.
+    pub history: Stack,
+    /// The user's choice.
+    pub selection: BackupSelection,
+    /// The backups that an earlier plan has shown. Newer ones do not replace them.
+    pub shown: Vec<StoredBackup>,
+    /// By volume: the chosen backups, `None` if it has none, or an error. The manager that plans reads them from the targets.
+    pub found: BTreeMap<String, Result<Option<VolumeRestore>, String>>,
 }
 
 /// The objects of Compose files.
@@ -122,6 +143,8 @@ pub struct StackPlan {
     pub questions: Vec<(String, Question)>,
     /// Parts of the goal that have no effect, each with the name of its object.
     pub notices: Vec<(String, Notice)>,
+    /// Set if the plan stops, starts or restores the stack.
+    pub operation: Option<Operation>,
 }
 
 impl StackPlan {
@@ -137,6 +160,15 @@ impl StackPlan {
         !self.removals.is_empty() || self.services.iter().any(|service| service.action != ServiceAction::Keep)
     }
 
+    /// Returns the volumes that it restores, as far as their backups are known before.
+    #[must_use]
+    pub fn restores(&self) -> &[VolumeRestore] {
+        match &self.operation {
+            Some(Operation::Restore(restore)) => &restore.open,
+            _ => &[],
+        }
+    }
+
     /// Returns the request for the changes of services. Their networks, secrets and configs must exist.
     #[must_use]
     pub fn order(&self) -> DeployOrder {
@@ -149,7 +181,8 @@ impl StackPlan {
         DeployOrder {
             services: self.services.iter().map(ordered).collect(),
             removals: self.removals.clone(),
-            replaces: self.version.is_some(),
+            replaces: self.version.is_some() && self.operation.is_none(),
+            operation: self.operation.clone(),
             ..DeployOrder::default()
         }
     }
@@ -338,6 +371,37 @@ pub enum Question {
         /// Name of the node with the other volumes of its services, if they have any.
         node: Option<String>,
     },
+    /// An effect of a restore. The name may also be that of a volume or of the stack.
+    Restore(RestoreEffect),
+}
+
+/// An effect of a restore, besides the files of its backups.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RestoreEffect {
+    /// The volume has no backups.
+    KeepsFiles,
+    /// The volume belongs to another stack, but is tied to one of this stack.
+    ForeignVolume,
+    /// The service belongs to another stack, but shares files with this one.
+    ForeignService,
+    /// The service is bound to the holder, and will be bound to the node with this name.
+    Rebound(String),
+    /// The job has run after the backups.
+    UndoesMigration,
+    /// A deploy lies between the backups of the stack.
+    OtherVersions,
+    /// The backups of the stack are not of one night.
+    Apart,
+    /// The version of their time is no longer listed.
+    UnknownVersion,
+    /// The stack returns to the version with this number and time.
+    Returns(u64, Time),
+    /// The service was added after that version.
+    Removed,
+    /// The service was removed after that version.
+    ComesBack,
+    /// The service had the volume with this name in that version.
+    MountsAgain(String),
 }
 
 /// A protection of a service or its data.
@@ -371,6 +435,12 @@ pub enum Notice {
     BuildMissing(String),
     /// `stack stop` has stopped it, and the goal does not have it.
     Stopped,
+    /// It is a job whose run continues while its stack is stopped.
+    RunsToEnd,
+    /// It is a member of the group of this service, which another stack has.
+    FollowsMain(String),
+    /// It is stopped, but has a task on the node with this name, which is down.
+    StopsLater(String),
     /// Its tasks on these nodes have different files under the same names.
     SplitFiles(Vec<String>, Vec<NodeFiles>),
     /// The services with these keys communicate through their host, but no node suits all of them.

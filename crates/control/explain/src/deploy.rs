@@ -51,5 +51,6 @@ pub fn summary(deploy: &DeployView) -> Vec<String> {
     let jobs =
         deploy.steps.iter().filter(has_run).map(|job| format!("Changes that {} has made to data are not undone", job.service));
     let groups = groups.into_iter().map(|(outcome, names)| format!("{outcome}: {}", names.join(", ")));
-    deploy.errors.iter().cloned().chain(groups).chain(jobs).collect()
+    let progress = if deploy.steps.is_empty() && !deploy.state.is_final() { deploy.notes.last() } else { None };
+    deploy.errors.iter().chain(progress).cloned().chain(groups).chain(jobs).collect()
 }

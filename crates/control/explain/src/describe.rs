@@ -243,16 +243,18 @@ fn completion(service: &Service, tasks: &[&Task]) -> Option<Time> {
 fn headline(service: &Service, tasks: &[&Task], running: usize, all: usize, now: Time) -> String {
     let (name, labels) = (&service.spec.name, &service.spec.labels);
     match all {
-        0 if service.spec.mode.is_stopped() => match labels.get(skep_options::GROUP) {
-            Some(main) => format!("{name} is scaled to 0 replicas, together with {main}."),
-            None if labels.contains_key(STOPPED_LABEL) => {
-                format!(
-                    "{name} is stopped. To start it: skep stack start {}",
-                    labels.get(STACK_LABEL).map_or("", String::as_str)
-                )
+        0 if service.spec.mode.is_stopped() || service.job.is_none() && labels.contains_key(STOPPED_LABEL) => {
+            match labels.get(skep_options::GROUP) {
+                Some(main) => format!("{name} is scaled to 0 replicas, together with {main}."),
+                None if labels.contains_key(STOPPED_LABEL) => {
+                    format!(
+                        "{name} is stopped. To start it: skep stack start {}",
+                        labels.get(STACK_LABEL).map_or("", String::as_str)
+                    )
+                }
+                None => format!("{name} is scaled to 0 replicas."),
             }
-            None => format!("{name} is scaled to 0 replicas."),
-        },
+        }
         0 | 1
             if !tasks.iter().any(|task| is_active(task))
                 && let Some(end) = completion(service, tasks) =>

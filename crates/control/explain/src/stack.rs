@@ -4,7 +4,7 @@ use skep_options::{SCALE_MAX, SCALE_MIN};
 use skep_types::directory::Unfit;
 use skep_types::stack::SHARED_PATHS_LABEL;
 use skep_types::stack_plan::{
-    Interruption, NodeFiles, Notice, Obstacle, PlacementCause, Protection, Question, ServiceAction, StackPlan,
+    Interruption, NodeFiles, Notice, Obstacle, PlacementCause, Protection, Question, RestoreEffect, ServiceAction, StackPlan,
 };
 
 const CHOOSE: &str = "with the constraint node.hostname==NAME";
@@ -87,6 +87,39 @@ pub fn question(name: &str, question: &Question) -> String {
         Question::VolumeOptions(volume) => format!(
             "{name}: the volume {volume} keeps its driver_opts on nodes that have it: for the new ones, give it another name"
         ),
+        Question::Restore(effect) => restore_effect(name, effect),
+    }
+}
+
+fn restore_effect(name: &str, effect: &RestoreEffect) -> String {
+    match effect {
+        RestoreEffect::KeepsFiles => format!("WARNING: {name} has no backups, and keeps its files"),
+        RestoreEffect::ForeignVolume => {
+            format!("WARNING: {name} is not a volume of this stack, but LOSES ITS LATER CHANGES, too")
+        }
+        RestoreEffect::ForeignService => format!("WARNING: {name} shares files with this stack, and restarts, too"),
+        RestoreEffect::Rebound(node) => {
+            format!(
+                "WARNING: {name} is bound to a node that has failed. It will be bound to {node}, and use the paths and devices there"
+            )
+        }
+        RestoreEffect::UndoesMigration => format!(
+            "WARNING: {name} has run after these backups. A deploy repeats it only if it changes: skep service update --force {name}"
+        ),
+        RestoreEffect::OtherVersions => {
+            "WARNING: some of these backups are from after a later deploy. --at chooses earlier ones".to_owned()
+        }
+        RestoreEffect::Apart => "WARNING: these backups are more than an hour apart. --at chooses earlier ones".to_owned(),
+        RestoreEffect::UnknownVersion => {
+            "WARNING: the version of that time is no longer listed, so the present one gets the files".to_owned()
+        }
+        RestoreEffect::Returns(number, time) => {
+            let (date, time, _) = skep_units::date::split(time.0.into());
+            format!("{name} returns to deploy {number} of {date} {time} UTC")
+        }
+        RestoreEffect::Removed => format!("{name} was added later, and is removed"),
+        RestoreEffect::ComesBack => format!("{name} comes back, and its volumes get their backups"),
+        RestoreEffect::MountsAgain(volume) => format!("{name} mounts {volume} again, which gets its backup"),
     }
 }
 
@@ -107,6 +140,9 @@ pub fn notice(name: &str, notice: &Notice) -> String {
              files of that version instead"
         ),
         Notice::Stopped => format!("service {name} stays stopped: name it or its profile, or use `skep stack start`"),
+        Notice::RunsToEnd => format!("WARNING: the job {name} runs to its end"),
+        Notice::FollowsMain(main) => format!("WARNING: {name} runs as long as {main}"),
+        Notice::StopsLater(node) => format!("WARNING: a task of {name} stops when {node} is ready again"),
         Notice::SplitFiles(nodes, files) => format!(
             "WARNING: {} each have their own files of {}: choose one {CHOOSE}, or name a shared directory in the label \
              {SHARED_PATHS_LABEL}",

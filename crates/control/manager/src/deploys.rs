@@ -2,6 +2,7 @@
 
 mod answers;
 mod follow;
+mod restore;
 mod workers;
 mod writer;
 
@@ -20,6 +21,7 @@ use self::answers::Baseline;
 pub use self::answers::Prober;
 pub(crate) use self::answers::watch_addresses;
 pub(crate) use self::follow::run;
+pub(crate) use self::restore::{find_backups, run as restore_volumes};
 pub(crate) use self::workers::survey as survey_workers;
 use self::writer::BATCH_BYTES;
 pub(crate) use self::writer::Batch;
@@ -45,7 +47,10 @@ pub(crate) async fn answer(shared: &Shared, stack: &str, request: DeployRequest)
         DeployRequest::Get => latest(&shared.store(), stack, shared.clock.now())?,
         DeployRequest::Cancel => advance(shared, stack, cancel).await?,
         DeployRequest::Start(order) => {
-            let baseline = Baseline::read(shared, stack, &order).await;
+            let baseline = match order.operation {
+                Some(_) => Baseline::default(),
+                None => Baseline::read(shared, stack, &order).await,
+            };
             advance(shared, stack, |store, now| start(shared, store, stack, &order, &baseline, now)).await?
         }
     };
@@ -109,12 +114,13 @@ fn start(
             return Ok(old);
         }
         if !old.record.state.is_final() {
-            if !order.replaces {
+            // A restore that ends where it is would leave a part of the files.
+            if !order.replaces || old.is_restoring() {
                 return Err(old.in_progress());
             }
             deploy::end(&mut old, DeployState::Failed, now);
         }
-        let is_empty = old.steps.iter().all(|step| step.change == StepChange::Keep);
+        let is_empty = old.operation.is_none() && old.steps.iter().all(|step| step.change == StepChange::Keep);
         earlier = old.records().skip(usize::from(is_empty)).take(MAX_EARLIER).collect();
     }
     let mut deploy = Deploy {
@@ -122,7 +128,8 @@ fn start(
         key: order.key.clone(),
         client: client::name(),
         origin: order.origin.clone(),
-        is_rollback: order.replaces,
+        is_rollback: order.replaces || order.operation.is_some(),
+        operation: order.operation.clone(),
         record: DeployRecord { started: now, ..DeployRecord::default() },
         steps: try_out(shared, &mut Batch::new(shared, store, now), stack, order.clone())?,
         earlier,
@@ -140,11 +147,12 @@ pub(crate) fn try_out(
     mut order: DeployOrder,
 ) -> Result<Vec<DeployStep>, ControlError> {
     let store = batch.tables();
+    let has_builds = order.replaces || order.operation.is_some();
     // Later steps use the images of this moment, also if their names get another meaning.
     for spec in order.services.iter_mut().filter_map(|service| service.spec.as_mut()) {
         let old = store.service_by_name(&spec.name).map(|old| &**old);
         // An earlier version has its own build.
-        if !order.replaces || spec.task.image_pin.is_none() {
+        if !has_builds || spec.task.image_pin.is_none() {
             shared.images.pin(store, old, &mut spec.task);
         }
         spec.task.registry_auth = spec.task.registry_auth.take().or_else(|| old?.spec.task.registry_auth.clone());

@@ -89,6 +89,7 @@ async fn run_loops(shared: &Arc<Shared>) {
         ("standby", standby::run(shared).boxed()),
         ("deploys", deploys::run(shared).boxed()),
         ("deploy_answers", deploys::watch_addresses(shared).boxed()),
+        ("stack_restores", deploys::restore_volumes(shared).boxed()),
         ("expiry", expiry::run(shared).boxed()),
     ];
     let mut running = FuturesUnordered::new();

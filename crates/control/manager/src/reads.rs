@@ -70,9 +70,9 @@ async fn from_tables(
 
 /// Waits until this manager's tables have all writes that were acknowledged before this call. False if that takes too long.
 async fn catch_up(shared: &Shared, within: Duration) -> Result<bool, ControlError> {
-    let answer = call(shared, ControlCall::Request(Box::new(ControlRequest::GetApplied))).await?;
-    let ControlAnswer::Response(response) = answer else { return Err(unexpected()) };
-    let ControlResponse::Applied(index) = *response else { return Err(unexpected()) };
+    let ControlResponse::Applied(index) = ask_leader(shared, ControlRequest::GetApplied).await? else {
+        return Err(unexpected());
+    };
     Ok(timeout(within, shared.tables.reached(index)).await.is_ok())
 }
 
@@ -91,6 +91,14 @@ fn behind(operation: &str) -> ControlError {
     rpc(Code::Unavailable, format!("{operation}: this manager is too far behind the leader: use another one"))
 }
 
+/// Returns the answer of the leader, which may be this manager.
+pub(crate) async fn ask_leader(shared: &Shared, request: ControlRequest) -> Result<ControlResponse, ControlError> {
+    match call(shared, ControlCall::Request(Box::new(request))).await? {
+        ControlAnswer::Response(response) => Ok(*response),
+        _ => Err(unexpected()),
+    }
+}
+
 async fn call(shared: &Shared, call: ControlCall) -> Result<ControlAnswer, ControlError> {
     match shared.call(call).await? {
         ControlAnswer::Error(e) => Err(e),
@@ -98,6 +106,6 @@ async fn call(shared: &Shared, call: ControlCall) -> Result<ControlAnswer, Contr
     }
 }
 
-fn unexpected() -> ControlError {
+pub(crate) fn unexpected() -> ControlError {
     rpc(Code::Internal, "unexpected answer from the leader")
 }

@@ -113,6 +113,12 @@ impl Manager {
         let shared = &*self.shared;
         let store = reads::current_store(shared).await?;
         let history = || read(&store, name, store.deploy(name).map(|deploy| &**deploy), Vec::new()).map_err(|e| e.message);
+        let restored;
+        let mut goal = goal;
+        if let StackGoal::Restored(request) = goal {
+            restored = StackGoal::Restored(deploys::find_backups(shared, &store, name, request).await);
+            goal = &restored;
+        }
         let mut plan =
             stack::plan(&store, name, &history, goal).map_err(|cause| ControlError::new(Code::InvalidArgument, cause))?;
         if *goal == StackGoal::Removed || !plan.has_objects() && !plan.has_services() {
@@ -122,8 +128,12 @@ impl Manager {
             self.name_missing_builds(&mut plan).await?;
         }
         let (tables, ops) = try_out(shared, &store, name, &plan)?;
-        if simulates {
+        // A restore fills its new volumes itself.
+        if simulates && !matches!(goal, StackGoal::Stopped | StackGoal::Restored(_)) {
             backups::add_questions(shared, &store, &tables, &mut plan).await;
+        }
+        if plan.operation.is_some() {
+            return Ok(plan);
         }
         let changed = plan.services.iter().filter(|service| service.action != ServiceAction::Keep);
         if simulates && forecast::check_size(&changed.map(|service| &service.spec.mode).collect::<Vec<_>>()).is_ok() {

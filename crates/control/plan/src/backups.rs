@@ -40,7 +40,7 @@ pub(crate) use makers::is_maker;
 pub use named::{TargetContent, names_in};
 pub use records::{expected, note_in_records};
 pub use request::{Requested, request};
-pub(crate) use sources::is_left_out;
+pub use sources::is_left_out;
 pub use sources::{Source, held_with, sources};
 
 /// Attempts for each due time.

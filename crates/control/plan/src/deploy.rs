@@ -10,9 +10,11 @@
 //! ```
 
 pub mod answers;
+mod operation;
 mod order;
 pub mod overlap;
 mod readiness;
+pub mod restore;
 mod revert;
 mod trial;
 mod upgrade;
@@ -84,6 +86,9 @@ pub trait ServiceWriter {
 
 /// Makes all steps that are possible now.
 pub fn advance(deploy: &mut Deploy, writer: &mut dyn ServiceWriter, now: Time) {
+    if deploy.record.state == DeployState::Running && deploy.operation.is_some() {
+        return operation::advance(deploy, writer, now);
+    }
     if deploy.record.state == DeployState::Running {
         observe(deploy, writer.tables(), now);
         if !has_failed(deploy) {
@@ -114,7 +119,7 @@ pub fn next_deadline(deploy: &Deploy, store: &Store, now: Time) -> Option<Time> 
         let own = skep_options::deadline(&service.spec.labels).map(|deadline| step.since.after(deadline));
         Some(stable.chain(own).chain([progressed.after(PATIENCE.max(monitor))]))
     });
-    deadlines.flatten().filter(|at| *at > now).min()
+    deadlines.flatten().chain(operation::deadline(deploy)).filter(|at| *at > now).min()
 }
 
 /// Ends a deploy where it is. Its specs are dropped, because they can contain passwords.

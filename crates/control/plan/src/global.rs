@@ -1,5 +1,5 @@
-//! Global services and jobs: one task on each suitable node. Never keeps a task on a drained node, and never creates
-//! one on a node that accepts no tasks.
+//! Global services and jobs: one task on each suitable node. Never keeps a task on a drained node or in a stopped stack, and
+//! never creates one on a node that accepts no tasks.
 
 use std::collections::BTreeSet;
 
@@ -11,6 +11,7 @@ use crate::constraint::{admits, preselect};
 use crate::create::{TaskSlot, create};
 use crate::draft::Draft;
 use crate::slot::{Slot, ended_on_its_own, read_slot};
+use crate::stack::is_stopped;
 use crate::{job, reaper, restart, rolling_update, schedule};
 
 /// Reconciles every node that has a task, or may need one.
@@ -31,8 +32,9 @@ pub(crate) fn plan_node(draft: &mut Draft<'_>, service: &Service, id: NodeId) {
     let key = SlotKey::node(id);
     let node = draft.tables.node(id).cloned();
     let unfit = node.as_ref().is_some_and(|n| !admits(&service.spec.task, n));
-    let may_stay =
-        !unfit && node.as_ref().is_some_and(|n| n.state != NodeState::Down && n.spec.availability != Availability::Drain);
+    let may_stay = !unfit
+        && !is_stopped(&service.spec)
+        && node.as_ref().is_some_and(|n| n.state != NodeState::Down && n.spec.availability != Availability::Drain);
     let accepts_tasks = node.as_ref().is_some_and(|n| n.accepts_tasks());
     job::end_old_iterations(draft, service, key);
     if !service.spec.mode.is_job() {

@@ -1,4 +1,4 @@
-//! Plans the way from the tables to the files of a stack, to one of its versions, or to its removal. Dry runs, the commands and the web page
+//! Plans the way from the tables to a goal of a stack, such as its files or one of its versions. Dry runs, the commands and the web page
 //! all use [`plan`], so they see the same changes and ask the same questions.
 //!
 //! ```text
@@ -15,7 +15,9 @@ mod files;
 mod networks;
 mod questions;
 mod removal;
+mod restore;
 mod rollback;
+mod stop;
 mod ties;
 pub mod versions;
 
@@ -34,6 +36,8 @@ pub(crate) use self::defaults::is_server;
 pub use self::effects::add_effects;
 pub use self::files::named_by;
 pub use self::questions::{label_of, read_only_volumes, risky_returns};
+pub use self::restore::{place, volumes_of};
+pub(crate) use self::stop::{is_stopped, started, stopped};
 pub(crate) use self::ties::host_need;
 pub use self::ties::simulate_adoption;
 use crate::deploy::{is_between_attempts, runs_at_each_update};
@@ -74,20 +78,33 @@ pub fn plan(
             protect_migrations(store, &mut plan);
         }
         StackGoal::Removed => removal::plan(store, name, &mut plan),
-        StackGoal::Version { history, target, prunes } => {
-            let mut services = rollback::select(store, name, history, target, *prunes, &mut plan)?;
-            networks::plan(store, &rollback::lost_networks(store, name, history, &services), &mut services, &mut plan);
-            // The user cannot change the settings of an earlier version.
-            plan.fixed.clear();
-            plan_services(store, &services, &mut plan);
-            if !rollback::is_managed(history) {
-                // Docker's clients have deployed the stack, and they ask nothing about its specs.
-                plan.questions.retain(|(_, question)| *question == Question::UnknownSpec);
-            }
-        }
+        StackGoal::Version { history, target, prunes } => plan_version(store, name, history, target, *prunes, &mut plan)?,
+        StackGoal::Stopped => stop::plan_stop(store, name, &mut plan)?,
+        StackGoal::Started => stop::plan_start(store, name, &mut plan)?,
+        StackGoal::Restored(goal) => restore::plan(store, name, goal, &mut plan)?,
     }
     backups::check_keepers(store, &mut plan);
     Ok(plan)
+}
+
+fn plan_version(
+    store: &Store,
+    name: &str,
+    history: &Stack,
+    target: &str,
+    prunes: bool,
+    plan: &mut StackPlan,
+) -> Result<(), String> {
+    let mut services = rollback::select(store, name, history, target, prunes, plan)?;
+    networks::plan(store, &rollback::lost_networks(store, name, history, &services), &mut services, plan);
+    // The user cannot change the settings of an earlier version.
+    plan.fixed.clear();
+    plan_services(store, &services, plan);
+    if !rollback::is_managed(history) {
+        // Docker's clients have deployed the stack, and they ask nothing about its specs.
+        plan.questions.retain(|(_, question)| *question == Question::UnknownSpec);
+    }
+    Ok(())
 }
 
 /// True for a migration that has not ended, for example after a cancelled deploy. Without it, its data would stay half changed.

@@ -24,6 +24,7 @@ mod layers;
 mod load;
 mod modes;
 mod moving;
+mod operations;
 mod options;
 mod placement;
 mod programs;

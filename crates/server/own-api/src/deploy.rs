@@ -58,6 +58,9 @@ pub struct DeployView {
     /// Warnings about the specs. Only in the response to the request.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// The progress of a stop or restore, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
 }
 
 /// A step for clients.

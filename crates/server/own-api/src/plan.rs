@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::backups::{Backup, BackupWork};
 use crate::deploy::DeployView;
 use crate::history::RollbackBody;
 use crate::volumes::HostPath;
 
-/// The goal of a stack: its files, or else `Rollback` or `Remove`.
+/// The goal of a stack: its files, or else one of `Rollback`, `Remove`, `Stop`, `Start` and `Restore`.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
 pub struct StackBody {
@@ -33,6 +34,15 @@ pub struct StackBody {
     pub protect: bool,
     /// Removes the stack. Its volumes stay.
     pub remove: bool,
+    /// Stops all tasks, and pauses the schedules.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub stop: bool,
+    /// Starts a stopped stack.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub start: bool,
+    /// Returns the volumes to their backups, and the services to the version of that time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restore: Option<RestoreBody>,
     /// For `apply`: identifies the request when it is repeated.
     pub key: String,
     /// For `apply`: the name of the user, for the history.
@@ -41,6 +51,18 @@ pub struct StackBody {
     pub commit: String,
     /// For `apply`: the questions that the user has accepted. A plan with another one is refused. `None` accepts all.
     pub accepted: Option<Vec<String>>,
+}
+
+/// The backups to which a stack returns.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
+pub struct RestoreBody {
+    /// Selects the newest backups until this time, in seconds since 1970.
+    pub until: Option<u64>,
+    /// By volume: selects backups with this origin.
+    pub origins: BTreeMap<String, String>,
+    /// The backups in `Restores` of an earlier plan. Newer ones do not replace them.
+    pub backups: Vec<Backup>,
 }
 
 /// The places of files that the managers have no record of.
@@ -128,6 +150,9 @@ pub struct PlanView {
     /// Reasons why the goal cannot be reached. The rest of the plan is then missing.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub obstacles: Vec<ObstacleView>,
+    /// For a restore: the backups, each with the node that gets their files.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub restores: Vec<BackupWork>,
 }
 
 /// The reason why a service cannot be deployed.

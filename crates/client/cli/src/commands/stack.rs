@@ -73,6 +73,7 @@ const RESTORE: &str = "
     --at string Restore the last backups until this time
     --origin list* Choose the backups of a volume that has several origins, with VOLUME=ORIGIN
     -y --yes bool Do not prompt for confirmation";
+const START: &str = "-y --yes bool Do not ask before a volume with backups starts empty";
 const CONFIG: &str = "--skip-interpolation bool Skip interpolation and output only merged config";
 
 /// The command group.
@@ -147,7 +148,9 @@ pub const GROUP: Command = Command::group(
         )
         .with_examples(&["stack restore shop", "stack restore --at 2026-12-19 shop"]),
         key::GROUP,
-        Command::new("start", "STACK", "Start a stopped stack", Arity::Exactly(1), &[], |a, m| Box::pin(stop::start(a, m))),
+        Command::new("start", "STACK", "Start a stopped stack", Arity::Exactly(1), &[START], |a, m| {
+            Box::pin(stop::start(a, m))
+        }),
         Command::new("ls", "[OPTIONS]", "List stacks", Arity::None, &[FORMAT], |a, m| Box::pin(ls(a, m))).alias(&["list"]),
         Command::new(
             "ps",

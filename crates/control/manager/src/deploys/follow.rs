@@ -87,6 +87,10 @@ fn examine(shared: &Shared, store: &Store, waiting: &mut Waiting) -> Vec<Arc<Dep
 /// True if changes can permit a step of a deploy.
 fn concerns(update: &TableUpdate, deploy: &Deploy) -> bool {
     let TableUpdate::Changes(transactions) = update else { return true };
+    // It also waits for standbys, and for services without a step.
+    if deploy.operation.is_some() {
+        return true;
+    }
     let names: BTreeSet<&str> = deploy.steps.iter().map(|step| step.service.as_str()).collect();
     transactions.iter().flat_map(|changes| changes.iter()).any(|change| match change {
         Change::Service { old, new, .. } => old.iter().chain(new).any(|service| names.contains(&*service.spec.name)),

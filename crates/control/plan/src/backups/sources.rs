@@ -100,7 +100,8 @@ fn has_its_files(store: &Store, service: &Service, slot: u64) -> bool {
 }
 
 /// True if the label of a volume declines backups, or those of all its services do.
-pub(crate) fn is_left_out(store: &Store, name: &str) -> bool {
+#[must_use]
+pub fn is_left_out(store: &Store, name: &str) -> bool {
     let users = volume::users(store, name);
     let has_label = |User { service, slot }: &User| {
         let mut names = backup::left_out(&service.spec.task.container);

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use skep_options::{backup, main_service, volume_wait};
 use skep_types::recovery::{Difference, RecoveryPlan, SwarmBackup};
 use skep_types::spec::ServiceMode;
-use skep_types::stack::STOPPED_LABEL;
 
 /// Stops the missing services whose volumes start empty, as `stack stop` does, unless their labels say that the files do not matter.
 pub fn stop_empty(saved: &SwarmBackup, plan: &mut RecoveryPlan) {
@@ -26,9 +25,10 @@ pub fn stop_empty(saved: &SwarmBackup, plan: &mut RecoveryPlan) {
     }
     for spec in plan.stacks.values_mut().flatten().map(|service| &mut service.spec) {
         if let Some(volume) = lacking.remove(&spec.name)
-            && let ServiceMode::Replicated { replicas: replicas @ 1.. } = &mut spec.mode
+            && matches!(spec.mode, ServiceMode::Replicated { .. })
+            && let Some(stopped) = crate::stack::stopped(spec, false)
         {
-            spec.labels.insert(STOPPED_LABEL.to_owned(), std::mem::take(replicas).to_string());
+            *spec = stopped;
             plan.differences.push((spec.name.clone(), Difference::Stopped(volume)));
         }
     }

@@ -195,6 +195,8 @@ fn version(number: u64, changes: Vec<StackChange>) -> StackVersion {
                 // A service gets the new spec again if the previous one no longer runs.
                 tried.is_reverted = tried.kind != change.kind || tried.spec != change.spec;
             }
+            // A restore creates a service, and starts it later.
+            Some(earlier) if (earlier.kind, kind) == (ChangeKind::Created, ChangeKind::Updated) => earlier.spec = change.spec,
             Some(earlier) => *earlier = change,
             None => version.changes.push(change),
         }
@@ -211,7 +213,7 @@ pub fn should_store(store: &Store, deploy: &Deploy) -> bool {
         config.spec.labels.contains_key(FIRST_DEPLOY_LABEL)
             && config.spec.labels.get(STACK_LABEL).is_some_and(|name| name == stack)
     });
-    (has_files || store.stack(stack).is_some()) && !is_of_first_release
+    deploy.makes_version() && (has_files || store.stack(stack).is_some()) && !is_of_first_release
 }
 
 /// Returns the dependencies of a stack's services after a deploy. Rollbacks and unchanged services have none, and keep the known ones.

@@ -20,6 +20,7 @@ use skep_types::image::SwarmImage;
 use skep_types::logs::{LogItem, LogTarget};
 use skep_types::metrics::{ResponseCounts, SwarmCounts};
 use skep_types::object::{Network, Service};
+use skep_types::operation::Operation;
 use skep_types::page::PageRole;
 use skep_types::recovery::{RecoveryPlan, RecoveryRequest, RecoveryStatus};
 use skep_types::site::{EntryRequest, EntryStatus};
@@ -209,6 +210,9 @@ impl KeyBackend {
     }
 
     async fn start(&self, stack: String, mut order: DeployOrder) -> ApiResult<ControlResponse> {
+        if matches!(order.operation, Some(Operation::Restore(_))) {
+            return not_for_keys();
+        }
         let check = |rules: &mut Rules<'_>| {
             rules.expect(order.services.iter().flat_map(|service| &service.spec));
             let after = order.services.iter().flat_map(|service| &service.after).map(|step| &step.service);
@@ -384,6 +388,9 @@ impl SwarmBackend for KeyBackend {
     }
 
     async fn plan_stack(&self, name: &str, goal: &StackGoal, simulates: bool) -> ApiResult<StackPlan> {
+        if matches!(goal, StackGoal::Restored(_)) {
+            return not_for_keys();
+        }
         let mut goal = goal.clone();
         // A plan compares the goal with existing objects, and its errors describe them.
         let check_goal = |rules: &mut Rules<'_>| {

@@ -7,6 +7,7 @@ use serde::Deserialize;
 use skep_own_api::deploy::{DeployBody, DeployView, ServiceBody, StepView};
 use skep_types::control::{ControlRequest, ControlResponse};
 use skep_types::deploy::{Deploy, DeployOrder, DeployRequest, DeployStep, OrderedService, StepDependency};
+use skep_types::operation::Operation;
 
 use crate::ApiState;
 use crate::body::JsonBody;
@@ -102,7 +103,12 @@ pub(super) fn shown(deploy: &Deploy) -> DeployView {
         has_written: step.has_written,
     };
     let cancelled = deploy.is_cancelled.then_some("the deploy was cancelled");
-    let errors = cancelled.into_iter().chain(deploy.steps.iter().flat_map(|step| step.error.lines()));
+    let of_restore = match &deploy.operation {
+        Some(Operation::Restore(restore)) => &restore.errors[..],
+        _ => &[],
+    };
+    let of_steps = deploy.steps.iter().flat_map(|step| step.error.lines());
+    let errors = cancelled.into_iter().chain(of_steps).chain(of_restore.iter().map(String::as_str));
     DeployView {
         id: deploy.record.started.0.to_string(),
         stack: deploy.stack.clone(),
@@ -110,7 +116,9 @@ pub(super) fn shown(deploy: &Deploy) -> DeployView {
         started_at: deploy.record.started.rfc3339(),
         ended_at: deploy.record.ended.map(|time| time.rfc3339()),
         errors: errors.map(skep_units::text::printable).collect(),
-        steps: deploy.steps.iter().map(step).collect(),
+        // Until then, the steps of a restore start nothing.
+        steps: if deploy.is_restoring() { Vec::new() } else { deploy.steps.iter().map(step).collect() },
+        notes: deploy.notes.iter().map(|note| skep_units::text::printable(note)).collect(),
         warnings: Vec::new(),
     }
 }

@@ -66,11 +66,16 @@ pub(crate) async fn history(State(app): State<ApiState>, Path(stack): Path<Strin
 
 /// Returns the versions of a stack. Fails if it has none.
 pub(super) async fn versions(app: &ApiState, name: &str) -> Handled<Stack> {
-    let stack = read(app, name, &migrations::configs(app).await?).await?;
+    let stack = any_versions(app, name).await?;
     if stack.versions.is_empty() {
         return Err(ApiError::new(Code::NotFound, format!("nothing found in stack: {name}")));
     }
     Ok(stack)
+}
+
+/// Returns the versions of a stack, which may have none.
+pub(super) async fn any_versions(app: &ApiState, name: &str) -> Handled<Stack> {
+    read(app, name, &migrations::configs(app).await?).await
 }
 
 async fn read(app: &ApiState, name: &str, configs: &[Arc<StoredFile>]) -> Handled<Stack> {

@@ -1,4 +1,4 @@
-//! `/skep/v1/stacks/{name}/plan`, `/apply` and `/rollback`: the way to the files of a stack, to one of its versions, or to its removal.
+//! `/skep/v1/stacks/{name}/plan`, `/apply` and `/rollback`: the way to a goal of a stack, such as its files or one of its versions.
 
 mod goal;
 mod removal;
@@ -15,7 +15,7 @@ use skep_own_api::plan::{AppliedView, FixedView, ObjectAction, ObstacleView, Sta
 use skep_types::control::{Code, ControlRequest};
 use skep_types::deploy::{DeployOrder, DeployOrigin, DeployRequest};
 use skep_types::reason::Reason;
-use skep_types::stack_plan::{FileAction, StackGoal, StackPlan, StackSpec};
+use skep_types::stack_plan::{FileAction, RestoreGoal, StackGoal, StackPlan, StackSpec};
 
 use super::deploys;
 use super::request::typed;
@@ -50,7 +50,7 @@ pub(crate) async fn plan(State(app): State<ApiState>, Path(stack): Path<String>,
     Ok(Json(view::plan(&make_plan(&app, &stack, &goal, true).await?)).into_response())
 }
 
-/// Deploys, rolls back, protects or removes a stack. It writes networks, secrets and configs, and starts the deploy of the
+/// Deploys, rolls back, stops, starts, restores or removes a stack. It writes networks, secrets and configs, and starts the deploy of the
 /// services without waiting for it.
 ///
 /// - Request: [`StackBody`]
@@ -116,7 +116,7 @@ async fn carry_out(
             continue;
         }
         let mut order = DeployOrder { key: request.key, origin: request.origin, ..plan.order() };
-        if let StackGoal::Version { history, .. } = &goal {
+        if let StackGoal::Version { history, .. } | StackGoal::Restored(RestoreGoal { history, .. }) = &goal {
             let restored = history.versions.iter().find(|version| Some(version.number) == plan.version);
             order.origin.commit = restored.map(|version| version.commit.clone()).unwrap_or_default();
             order.origin.restores = plan.version;

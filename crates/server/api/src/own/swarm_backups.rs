@@ -59,7 +59,7 @@ fn source(body: &BackupBody) -> Handled<Option<RestoreSource>> {
 }
 
 /// Reads the backups that `choose` has returned.
-fn chosen(body: &BackupBody) -> Handled<Vec<StoredBackup>> {
+pub(super) fn chosen(backups: &[Backup]) -> Handled<Vec<StoredBackup>> {
     let read = |backup: &Backup| {
         Some(StoredBackup {
             volume: Some(backup.volume.clone()).filter(|name| !name.is_empty())?,
@@ -69,7 +69,7 @@ fn chosen(body: &BackupBody) -> Handled<Vec<StoredBackup>> {
             ..StoredBackup::default()
         })
     };
-    let all = body.backups.iter().map(read).collect::<Option<_>>();
+    let all = backups.iter().map(read).collect::<Option<_>>();
     all.ok_or_else(|| ApiError::invalid("each of Backups needs Volume, Time, Origin and Size"))
 }
 
@@ -95,7 +95,7 @@ pub(crate) async fn handle(
         "to-volume" => read(Reading::ToVolume),
         "to-directory" => read(Reading::ToDirectory(body.directory.clone())),
         "make" => BackupGoal::Make(None),
-        "restore" => BackupGoal::Restore(chosen(&body)?),
+        "restore" => BackupGoal::Restore(chosen(&body.backups)?),
         _ => return Err(ApiError::new(Code::NotFound, "page not found")),
     };
     let request = BackupRequest {

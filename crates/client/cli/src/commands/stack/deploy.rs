@@ -205,7 +205,7 @@ async fn remove(client: &Client, name: &str, id: &str) -> Result<(), Failure> {
 }
 
 /// Creates or updates several services at a time. Returns names and IDs of those that were changed.
-pub(super) async fn apply_all(
+async fn apply_all(
     client: &Client,
     bodies: &Map<String, Value>,
     headers: &BTreeMap<&str, String>,

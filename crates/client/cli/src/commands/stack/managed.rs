@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use skep_explain::deploy::{events, summary};
-use skep_own_api::deploy::{DeployBody, DeployState, DeployView};
+use skep_own_api::deploy::{DeployState, DeployView};
 use skep_own_api::plan::{AppliedView, ObjectAction, ObjectChange, PlanView, StackBody};
 use skep_types::reason::Reason;
 
@@ -35,6 +35,8 @@ pub(crate) struct ManagedDeploy<'a> {
     app: &'a App,
     client: &'a Client,
     stack: &'a str,
+    /// The `stack` command that takes the deploy back.
+    pub(super) undo: &'a str,
 }
 
 /// The answer of the managers about a deploy.
@@ -63,7 +65,7 @@ fn pause(error: &ClientError, logs_in: bool, waited: Duration) -> Option<Duratio
 
 impl<'a> ManagedDeploy<'a> {
     pub(crate) async fn of(app: &'a App, stack: &'a str) -> Result<Self, Failure> {
-        Ok(Self { app, client: app.client().await?, stack })
+        Ok(Self { app, client: app.client().await?, stack, undo: "rollback" })
     }
 
     /// Each request has the same effect when it is repeated.
@@ -84,8 +86,8 @@ impl<'a> ManagedDeploy<'a> {
         serde_json::from_value(answer).map_err(|e| Failure::new(format!("deploy stack {}: invalid response: {e}", self.stack)))
     }
 
-    async fn call(&self, method: &str, body: Option<&Value>) -> Result<DeployAnswer, Failure> {
-        match self.request(method, "deploy", body).await {
+    async fn call(&self, method: &str) -> Result<DeployAnswer, Failure> {
+        match self.request(method, "deploy", None).await {
             Err(ClientError::Refused { reason: Some(Reason::NoDeploy), .. }) => Ok(DeployAnswer::None),
             Err(ClientError::Refused { reason: Some(Reason::NoSuchCall), .. }) => Ok(DeployAnswer::Unsupported),
             result => self.parse(result?).map(DeployAnswer::Found),
@@ -113,7 +115,7 @@ impl<'a> ManagedDeploy<'a> {
     }
 
     pub(crate) async fn latest(&self) -> Result<DeployAnswer, Failure> {
-        self.call("GET", None).await
+        self.call("GET").await
     }
 
     /// Takes back the deploy if it is running, and returns it in that case.
@@ -121,7 +123,7 @@ impl<'a> ManagedDeploy<'a> {
         if !matches!(self.latest().await?, DeployAnswer::Found(deploy) if deploy.state == DeployState::Running) {
             return Ok(None);
         }
-        Ok(match self.call("DELETE", None).await? {
+        Ok(match self.call("DELETE").await? {
             DeployAnswer::Found(deploy) if deploy.state != DeployState::Succeeded => Some(deploy),
             _ => None,
         })
@@ -145,8 +147,8 @@ impl<'a> ManagedDeploy<'a> {
     }
 
     fn remedies(&self) -> String {
-        let (program, stack) = (program(self.app), self.stack);
-        format!("`{program} why {stack}` shows its state, and `{program} stack rollback {stack}` takes it back")
+        let (program, stack, undo) = (program(self.app), self.stack, self.undo);
+        format!("`{program} why {stack}` shows its state, and `{program} stack {undo} {stack}` takes it back")
     }
 
     /// Lets the managers bring the stack to a goal. They refuse if `plan` lacks a question that they have by now.
@@ -171,14 +173,6 @@ impl<'a> ManagedDeploy<'a> {
     pub(crate) async fn remove(&self, accepted: Option<Vec<String>>) -> Result<AppliedView, Failure> {
         let body = StackBody { remove: true, accepted, ..StackBody::default() };
         self.parse(self.request("POST", "apply", Some(&json!(body))).await?)
-    }
-
-    /// Starts a deploy of single services, and waits for its end.
-    pub(crate) async fn run(&self, body: DeployBody) -> Result<(), Failure> {
-        match self.call("POST", Some(&json!(DeployBody { key: new_key(), ..body }))).await? {
-            DeployAnswer::Found(deploy) => self.report(deploy, true, false).await,
-            _ => Err(Failure::new(format!("wait for stack {}: this daemon is Docker: see `stack ps {0}`", self.stack))),
-        }
     }
 
     /// Waits for the end of the latest deploy, and fails if that does.
@@ -216,7 +210,7 @@ impl<'a> ManagedDeploy<'a> {
     async fn print_events(&self, mut deploy: DeployView, is_quiet: bool) -> Result<DeployView, Failure> {
         let (mut printed, mut last) = (BTreeSet::new(), Instant::now());
         loop {
-            let events = deploy.steps.iter().flat_map(events);
+            let events = deploy.notes.iter().cloned().chain(deploy.steps.iter().flat_map(events));
             let mut lines: Vec<String> = events.filter(|line| printed.insert(line.clone())).collect();
             if lines.is_empty() && last.elapsed() > SILENCE && !deploy.state.is_final() {
                 lines = summary(&deploy);

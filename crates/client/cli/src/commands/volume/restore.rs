@@ -236,12 +236,7 @@ async fn with_services(app: &App, matches: &Matches, mut body: BackupBody, is_sc
 }
 
 /// Lets the managers restore the backups that they have chosen, and waits for the end.
-pub(in crate::commands) async fn carry_out(
-    app: &App,
-    volume: &str,
-    mut body: BackupBody,
-    chosen: &BackupWork,
-) -> Result<(), Failure> {
+async fn carry_out(app: &App, volume: &str, mut body: BackupBody, chosen: &BackupWork) -> Result<(), Failure> {
     body.node.clone_from(&chosen.node_id);
     body.backups.clone_from(&chosen.backups);
     let begun = through_managers(app, volume, "restore", &body).await?;

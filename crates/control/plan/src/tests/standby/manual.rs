@@ -230,3 +230,19 @@ fn end_of_the_protection_ends_the_standby_of_a_removed_service() {
     w.follow(&StandbyReports::new());
     assert_eq!(w.standbys(), []);
 }
+
+#[test]
+fn stop_of_a_stack_ends_when_the_standby_has_the_last_changes() {
+    use skep_types::deploy::DeployState;
+
+    let mut w =
+        Testbed::protected_with(3, |spec| drop(spec.labels.insert(skep_types::history::STACK_LABEL.into(), "shop".into())));
+    let mut stop = w.begin_goal(&skep_types::stack_plan::StackGoal::Stopped);
+    assert_eq!((w.operate(&mut stop), w.running().len()), (DeployState::Running, 0));
+    let mut late = stop.clone();
+    let at = crate::deploy::next_deadline(&late, &w.store, w.now).unwrap();
+    crate::deploy::advance(&mut late, &mut w, at);
+    assert!(late.record.state.is_final() && late.notes[0].contains("pg still lacks the last changes"), "{late:?}");
+    w.report_copy();
+    assert_eq!((w.operate(&mut stop), stop.notes.len()), (DeployState::Succeeded, 0));
+}

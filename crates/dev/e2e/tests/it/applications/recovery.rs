@@ -284,3 +284,99 @@ fn stack_returns_to_a_time_at_which_it_had_another_volume() {
     assert!(shop.skep(&format!("stack restore --yes --at {time} shop")).ok().contains("shop_db mounts shop_old again"));
     assert_eq!(shop.inside("shop_db", "cat /d/rows").ok(), "night");
 }
+
+#[test]
+fn restore_of_a_stack_ends_without_its_client_and_leader() {
+    needs!();
+    let shop = Project::of(Testbed::swarm_with_defaults(3, 3));
+    // The tasks ignore the signal, so the restore is in progress when its client is killed.
+    let file = "services:
+  db: {<<: *idle, volumes: ['data:/d'], environment: {VERSION: old}, stop_signal: CONT, stop_grace_period: 2s}
+  web: {<<: *idle, volumes: ['uploads:/d']}
+volumes: {data: {}, uploads: {}}";
+    let _ = shop.protect();
+    let _ = shop.up(file, "").ok();
+    let write = |text: &str| ["shop_db", "shop_web"].map(|name| shop.inside(name, &format!("echo {text} > /d/rows")).ok());
+    let _ = write("night");
+    let _ = (shop.skep("volume backup shop_data").ok(), shop.skep("volume backup shop_uploads").ok());
+    let time = shop.bed.sh("manager", "date +%FT%T; sleep 1").ok();
+    let _ = shop.up(&file.replace("old", "new"), "").ok();
+    let _ = write("morning");
+
+    let leader = shop.bed.leader("manager").expect("a leader");
+    let other = if leader == "worker1" { "worker2" } else { "worker1" };
+    let await_deploy = |text: &str| {
+        wait(text, || {
+            let deploy = shop.bed.api(other, "GET", "/skep/v1/stacks/shop/deploy", None)?.to_string();
+            that(deploy.contains(text), deploy)
+        });
+    };
+    let mut command = shop.bed.skep_command(other, &["stack", "restore", "--yes", "--at", &time, "shop"]);
+    let mut client = command.stdout(std::process::Stdio::null()).spawn().expect("started");
+    await_deploy("Stopping shop");
+    client.kill().and_then(|()| client.wait()).expect("killed");
+    await_deploy("Restoring shop_data");
+    shop.bed.kill_daemon(&leader);
+    shop.bed.start_daemon(&leader);
+    await_deploy("Restored: shop_uploads");
+    await_deploy(r#""State":"succeeded""#);
+    assert_eq!(shop.inside("shop_db", "cat /d/rows; echo $VERSION").ok(), "night\nold");
+    assert_eq!(shop.inside("shop_web", "cat /d/rows").ok(), "night");
+    assert_eq!(shop.skep("stack history shop --format {{.Deploy}}:{{.RollbackTo}}").ok(), "3:1\n2:\n1:");
+}
+
+#[test]
+fn failed_restore_of_a_stack_returns_to_the_previous_files() {
+    needs!();
+    let shop = Project::on(1);
+    let file = "services: {db: {<<: *idle, volumes: ['data:/d']}, web: {<<: *idle, volumes: ['uploads:/d']}}";
+    let _ = shop.protect();
+    let _ = shop.up(&format!("{file}\nvolumes: {{data: {{}}, uploads: {{}}}}"), "").ok();
+    let write = |text: &str| ["shop_db", "shop_web"].map(|name| shop.inside(name, &format!("echo {text} > /d/rows")).ok());
+    let _ = write("night");
+    let _ = (shop.skep("volume backup shop_data").ok(), shop.skep("volume backup shop_uploads").ok());
+    let _ = write("morning");
+    let files = tree(&shop.bed.scratch().join("target/shop_uploads"));
+    let packs = files.keys().filter(|path| path.to_string_lossy().contains("/packs/"));
+    packs.for_each(|path| fs::write(path, vec![0; files[path].len()]).expect("written"));
+    let restore = shop.skep("stack restore --yes shop");
+    assert!(restore.code == 1 && restore.shows("Restored: shop_data") && restore.shows("Nothing was restored"), "{restore:?}");
+    assert_eq!(["shop_db", "shop_web"].map(|name| shop.inside(name, "cat /d/rows").ok()), ["morning"; 2]);
+}
+
+#[test]
+fn restore_of_a_stack_binds_a_service_to_another_node_if_its_own_is_down() {
+    needs!();
+    let shop = Project::on(2);
+    let file = "services:
+  db: {<<: *idle, volumes: ['data:/d'], environment: {VERSION: old}, deploy: {placement: {constraints: [node.hostname==worker1]}}}
+volumes: {data: {}}";
+    let _ = shop.protect();
+    let _ = shop.up(file, "").ok();
+    let _ = shop.inside("shop_db", "echo night > /d/rows").ok();
+    let _ = shop.skep("volume backup shop_data").ok();
+    let time = shop.bed.sh("manager", "date +%FT%T; sleep 1").ok();
+    let _ = shop.up(&file.replace("old", "new"), "").ok();
+    shop.bed.power_off("worker1");
+    shop.bed.await_text("manager", "skep node ls", "Down");
+    assert!(shop.skep(&format!("stack restore --yes --at {time} shop")).ok().contains("It will be bound to manager"));
+    assert_eq!(shop.inside("shop_db", "cat /d/rows; echo $VERSION").ok(), "night\nold");
+}
+
+#[test]
+fn start_of_a_stack_asks_before_a_volume_with_backups_is_empty() {
+    needs!();
+    let shop = Project::on(1);
+    let file = "services: {db: {<<: *idle, volumes: ['data:/d']}}\nvolumes: {data: {}}";
+    let _ = shop.protect();
+    let _ = shop.up(file, "").ok();
+    let _ = shop.skep("volume backup shop_data").ok();
+    let _ = shop.skep("stack stop shop").ok();
+    wait("the removal", || {
+        let run = shop.skep("volume rm --force shop_data");
+        that(run.code == 0, run.err)
+    });
+    wait("the record", || that(shop.skep("volume ls --swarm -q").ok().is_empty(), "it is listed"));
+    shop.skep("stack start shop").fails("has a backup of it from");
+    assert!(shop.skep("stack start --yes shop").ok().ends_with("Stack shop is started"));
+}

@@ -2,20 +2,22 @@
 
 use serde_json::{Value, json};
 use skep_own_api::history::RollbackBody;
-use skep_own_api::plan::{FileBody, FilesBody, PathAnswer, StackBody, StackServiceBody};
+use skep_own_api::plan::{FileBody, FilesBody, PathAnswer, RestoreBody, StackBody, StackServiceBody};
 use skep_own_api::volumes::HostPath;
 use skep_types::directory::Unfit;
 use skep_types::file::FileKind;
+use skep_types::operation::BackupSelection;
 use skep_types::stack::StackNetwork;
-use skep_types::stack_plan::{FileFacts, GivenSetting, PathFact, StackFile, StackGoal, StackService, StackSpec};
-use skep_types::{NetworkId, NodeId};
+use skep_types::stack_plan::{FileFacts, GivenSetting, PathFact, RestoreGoal, StackFile, StackGoal, StackService, StackSpec};
+use skep_types::{NetworkId, NodeId, Time};
 
 use crate::ApiState;
 use crate::body::JsonBody;
 use crate::error::{ApiError, Handled};
 use crate::host::{files, network_create};
 use crate::own::deploys::{self, MAX_SERVICES};
-use crate::own::history;
+use crate::own::volume_backups::parse_origin;
+use crate::own::{history, swarm_backups};
 use crate::schema::{FILE_SPEC, NETWORK_CREATE};
 use crate::swarm::services::{self, KnownNetworks};
 
@@ -31,14 +33,28 @@ pub(super) async fn of_version(app: &ApiState, stack: &str, body: RollbackBody) 
     Ok(StackGoal::Version { history: history::versions(app, stack).await?, target: body.deploy, prunes: body.prune })
 }
 
+async fn of_backups(app: &ApiState, stack: &str, body: RestoreBody) -> Handled<StackGoal> {
+    let origins = body.origins.into_iter().map(|(volume, origin)| Ok((volume, parse_origin(&origin)?)));
+    Ok(StackGoal::Restored(RestoreGoal {
+        selection: BackupSelection {
+            until: body.until.map(Time::from_unix_seconds),
+            origins: origins.collect::<Handled<_>>()?,
+        },
+        shown: swarm_backups::chosen(&body.backups)?,
+        history: history::any_versions(app, stack).await?,
+        ..RestoreGoal::default()
+    }))
+}
+
 pub(super) async fn read(app: &ApiState, stack: &str, body: StackBody) -> Handled<StackGoal> {
     let refuse = |cause: &str| ApiError::invalid(format!("deploy stack {stack}: {cause}"));
     let objects = body.networks.len() + body.secrets.len() + body.configs.len();
     let services = body.services.len() + body.unselected.len();
     let has_files = objects + services + body.keep.len() > 0;
-    if [body.rollback.is_some(), body.remove, has_files].into_iter().filter(|is_given| *is_given).count() > 1 {
+    let goals = [body.rollback.is_some(), body.remove, body.stop, body.start, body.restore.is_some(), has_files];
+    if goals.into_iter().filter(|is_given| *is_given).count() > 1 {
         return Err(refuse(
-            "a request with Rollback or Remove cannot have the other of them, or networks, secrets, configs or services",
+            "a request with Rollback, Remove, Stop, Start or Restore cannot have another of them, or networks, secrets, configs or services",
         ));
     }
     if body.protect {
@@ -46,10 +62,13 @@ pub(super) async fn read(app: &ApiState, stack: &str, body: StackBody) -> Handle
             "the managers apply the settings of the swarm themselves: upgrade skep, and run skep protect again",
         ));
     }
-    match body.rollback {
-        Some(rollback) => return of_version(app, stack, rollback).await,
-        None if body.remove => return Ok(StackGoal::Removed),
-        None => {}
+    match (body.rollback, body.restore) {
+        (Some(rollback), _) => return of_version(app, stack, rollback).await,
+        (_, Some(restore)) => return of_backups(app, stack, restore).await,
+        _ if body.remove => return Ok(StackGoal::Removed),
+        _ if body.stop => return Ok(StackGoal::Stopped),
+        _ if body.start => return Ok(StackGoal::Started),
+        _ => {}
     }
     if services.max(objects) > MAX_SERVICES {
         return Err(refuse(&format!("it may have {MAX_SERVICES} services, and as many other objects: split the stack")));

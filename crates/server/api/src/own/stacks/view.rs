@@ -3,11 +3,14 @@
 use std::collections::BTreeMap;
 
 use skep_explain::stack as texts;
+use skep_own_api::backups::BackupWork;
 use skep_own_api::plan::{FixedView, ObjectAction, ObjectChange, ObstacleView, PlanView, PlannedChange, PlannedService};
 use skep_types::file::{FileKind, StoredFile};
+use skep_types::operation::VolumeRestore;
 use skep_types::stack_plan::{FileAction, FixedSetting, PlannedDirectory, ServiceAction, ServicePlan, StackObject, StackPlan};
 use skep_types::volume::on_node;
 
+use crate::own::swarm_backups::stored;
 use crate::swarm::spec_write;
 
 pub(super) fn plan(plan: &StackPlan) -> PlanView {
@@ -34,6 +37,16 @@ pub(super) fn plan(plan: &StackPlan) -> PlanView {
         warnings: plan.notices.iter().map(|(name, notice)| texts::notice(name, notice)).chain(accepted).collect(),
         unknown_paths: plan.unknown_paths.clone(),
         obstacles: obstacles(plan).collect(),
+        restores: plan.restores().iter().map(restore).collect(),
+    }
+}
+
+fn restore(restore: &VolumeRestore) -> BackupWork {
+    BackupWork {
+        node_id: restore.node.to_string(),
+        hostname: restore.host.clone(),
+        backups: restore.backups.iter().map(stored).collect(),
+        ..BackupWork::default()
     }
 }
 
