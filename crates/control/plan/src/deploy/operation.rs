@@ -72,6 +72,10 @@ fn stop(deploy: &mut Deploy, ended: &mut Option<Time>, writer: &mut dyn ServiceW
     if deploy.is_cancelled || deploy.steps.iter().any(|step| !step.error.is_empty()) {
         return Some(DeployState::Failed);
     }
+    if deploy.notes.is_empty() {
+        deploy.notes.push(format!("Stopping {}", deploy.stack));
+    }
+    deploy.steps.iter_mut().for_each(|step| step.state = StepState::Done);
     let store = writer.tables();
     if is_stopping(store, &deploy.stack) {
         return None;
@@ -83,7 +87,6 @@ fn stop(deploy: &mut Deploy, ended: &mut Option<Time>, writer: &mut dyn ServiceW
         return None;
     }
     deploy.notes.extend(behind.iter().map(|volume| format!("WARNING: the standby of {volume} still lacks the last changes")));
-    deploy.steps.iter_mut().for_each(|step| set_state(step, StepState::Done, now));
     Some(DeployState::Succeeded)
 }
 

@@ -150,7 +150,7 @@ fn stop_names_the_task_of_a_node_that_is_down_and_does_not_wait_for_it() {
     let holder = w.store.volume("pg").unwrap().holder;
     w.node(holder.0, |node| node.state = NodeState::Down);
     let notices = w.plan_goal(&StackGoal::Stopped).unwrap().notices;
-    assert_eq!(notices, [("db".to_owned(), Notice::StopsLater(format!("host{}", holder.0)))]);
+    assert_eq!(notices, [("db".to_owned(), Notice::StopsLater(w.store.node_name(holder)))]);
     let mut stop = w.begin_goal(&StackGoal::Stopped);
     assert_eq!(w.operate(&mut stop), DeployState::Succeeded);
 }

@@ -107,6 +107,8 @@ pub(super) fn shown(deploy: &Deploy) -> DeployView {
         Some(Operation::Restore(restore)) => &restore.errors[..],
         _ => &[],
     };
+    // Clients describe steps as services that start.
+    let is_stopped = deploy.is_restoring() || matches!(deploy.operation, Some(Operation::Stop { .. }));
     let of_steps = deploy.steps.iter().flat_map(|step| step.error.lines());
     let errors = cancelled.into_iter().chain(of_steps).chain(of_restore.iter().map(String::as_str));
     DeployView {
@@ -116,8 +118,7 @@ pub(super) fn shown(deploy: &Deploy) -> DeployView {
         started_at: deploy.record.started.rfc3339(),
         ended_at: deploy.record.ended.map(|time| time.rfc3339()),
         errors: errors.map(skep_units::text::printable).collect(),
-        // Until then, the steps of a restore start nothing.
-        steps: if deploy.is_restoring() { Vec::new() } else { deploy.steps.iter().map(step).collect() },
+        steps: if is_stopped { Vec::new() } else { deploy.steps.iter().map(step).collect() },
         notes: deploy.notes.iter().map(|note| skep_units::text::printable(note)).collect(),
         warnings: Vec::new(),
     }

@@ -22,7 +22,6 @@ pub(super) async fn stop(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let stack = matches.arg(0);
     let body = StackBody { stop: true, ..StackBody::default() };
     let (managed, plan) = plan(app, stack, &body).await?;
-    print(&format!("Stopping stack {stack}\n"))?;
     managed.apply(body, &plan, true, false).await?;
     print(&format!("Stack {stack} is stopped\n")).map(|()| 0)
 }

@@ -242,7 +242,7 @@ fn stop_of_a_stack_ends_when_the_standby_has_the_last_changes() {
     let mut late = stop.clone();
     let at = crate::deploy::next_deadline(&late, &w.store, w.now).unwrap();
     crate::deploy::advance(&mut late, &mut w, at);
-    assert!(late.record.state.is_final() && late.notes[0].contains("pg still lacks the last changes"), "{late:?}");
+    assert!(late.record.state.is_final() && late.notes[1].contains("pg still lacks the last changes"), "{late:?}");
     w.report_copy();
-    assert_eq!((w.operate(&mut stop), stop.notes.len()), (DeployState::Succeeded, 0));
+    assert_eq!((w.operate(&mut stop), stop.notes.len()), (DeployState::Succeeded, 1));
 }

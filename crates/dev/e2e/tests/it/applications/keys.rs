@@ -109,6 +109,8 @@ fn deploys_and_returns(shop: &Project, id: &str) {
     shop.write("web/Dockerfile", &dockerfile("busybox:1.28", "one"));
     shop.sh("as ci stack rollback --wait shop").ok();
     assert_eq!(shop.sh("as ci service exec shop_web cat /version").ok(), "one");
+    shop.sh("as ci stack stop shop && as ci stack start shop").ok();
+    shop.sh("as ci stack restore --yes shop").fails("it needs an administrator");
     let history = shop.sh("skep stack history shop").ok();
     assert_eq!(history.matches(&format!("key {id} (ci)")).count(), 3, "{history}");
     shop.sh("as ci build -q -t shop-web web && as ci image ls").ok();

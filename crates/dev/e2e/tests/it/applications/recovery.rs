@@ -340,7 +340,10 @@ fn failed_restore_of_a_stack_returns_to_the_previous_files() {
     let packs = files.keys().filter(|path| path.to_string_lossy().contains("/packs/"));
     packs.for_each(|path| fs::write(path, vec![0; files[path].len()]).expect("written"));
     let restore = shop.skep("stack restore --yes shop");
-    assert!(restore.code == 1 && restore.shows("Restored: shop_data") && restore.shows("Nothing was restored"), "{restore:?}");
+    assert!(
+        restore.code == 1 && restore.out.contains("Restored: shop_data") && restore.shows("Nothing was restored"),
+        "{restore:?}"
+    );
     assert_eq!(["shop_db", "shop_web"].map(|name| shop.inside(name, "cat /d/rows").ok()), ["morning"; 2]);
 }
 
