@@ -320,7 +320,8 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
     tokio::spawn(skep_runner::evict_lost(Arc::clone(&attachments), Arc::clone(&objects) as _));
     let live = Arc::new(Live::new(config.clone(), origin));
     let addresses6 = skep_linux::runtime::addresses6;
-    let runner = TaskRunner::new(Arc::clone(&objects) as _, Arc::clone(&images) as _, attachments, session, addresses6);
+    let copies = config.data_root.join("file-copies");
+    let runner = TaskRunner::new(Arc::clone(&objects) as _, Arc::clone(&images) as _, attachments, session, addresses6, copies);
     let runner = Arc::new(runner);
     runner.configure(config.node_settings());
     tokio::spawn(disk::watch(Arc::clone(&engine), Arc::clone(&runner), config.data_root.clone()));

@@ -28,6 +28,7 @@ pub mod edits;
 pub mod entry;
 pub mod exec;
 pub mod file;
+pub mod file_copy;
 pub mod forecast;
 pub mod gossip;
 pub mod health;

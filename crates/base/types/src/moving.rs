@@ -156,6 +156,8 @@ pub enum VolumeAction {
     Inspect,
     /// Use the directory with this path, as it is, for the only volume. A missing one is created.
     Adopt(String),
+    /// Read the small file with this path, for tasks on other nodes.
+    ReadFile(String),
     /// For the target: accept the files from this node, and get the image of the task.
     Receive {
         /// The source.
@@ -272,6 +274,9 @@ pub struct VolumeReport {
     /// The directory of the volume. Only for [`VolumeAction::Adopt`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub directory: Option<crate::directory::DirectoryId>,
+    /// The file. Only for [`VolumeAction::ReadFile`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file: Option<crate::file_copy::FileContent>,
 }
 
 impl From<OrderState> for VolumeReport {

@@ -24,6 +24,8 @@ pub const START_FIRST_LABEL: &str = "com.skep.start-first";
 pub const IMAGE_VOLUME_LABEL: &str = "com.skep.image-volume";
 /// Label of a service with paths that all nodes share, separated by commas.
 pub const SHARED_PATHS_LABEL: &str = "com.skep.shared-paths";
+/// Label of a service with the ID of the only node that opens its ingress ports on loopback addresses.
+pub const LOOPBACK_LABEL: &str = "com.skep.loopback";
 /// Label of a job of `service run` with the stack of its service. With Docker's label for stacks, deploys would record and prune the job.
 pub const RUN_STACK_LABEL: &str = "com.skep.run.stack";
 /// Start of the name of the container that puts the first files into a volume. The name of the volume follows.

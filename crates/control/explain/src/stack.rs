@@ -180,6 +180,8 @@ pub fn placement(cause: &PlacementCause) -> String {
         PlacementCause::SharedVolume => "its replicas share a volume, so they run on one node".to_owned(),
         PlacementCause::Files(node, files) => format!("stays on {node}, which has {}", files_text(files)),
         PlacementCause::Host(node) => format!("stays on {node}, whose network or sockets it uses"),
+        PlacementCause::Loopback(node) => format!("has its ports on the loopback address of {node}, wherever it runs"),
+        PlacementCause::CopiedFile { path, node } => format!("reads {path} of {node}. Other nodes get a copy that follows it"),
         PlacementCause::Managers => "runs on a manager, because it uses the socket of the engine".to_owned(),
         PlacementCause::Directory(node, directory) => {
             format!("has {} of {node} as the volume {}", directory.path, directory.volume)

@@ -13,8 +13,8 @@ use tokio::time::Instant;
 
 use crate::shared::Shared;
 use crate::{
-    alerts, backups, certificates, deploys, expiry, ingress, liveness, moving, planner, records, recovery, roles, rotation,
-    scale_sources, standby, underlay, zones,
+    alerts, backups, certificates, deploys, expiry, file_copies, ingress, liveness, moving, planner, records, recovery, roles,
+    rotation, scale_sources, standby, underlay, zones,
 };
 
 /// First and maximum delay after a failed barrier. For about a millisecond after an election, the new leader does not
@@ -90,6 +90,7 @@ async fn run_loops(shared: &Arc<Shared>) {
         ("deploys", deploys::run(shared).boxed()),
         ("deploy_answers", deploys::watch_addresses(shared).boxed()),
         ("stack_restores", deploys::restore_volumes(shared).boxed()),
+        ("file_copies", file_copies::run(shared).boxed()),
         ("expiry", expiry::run(shared).boxed()),
     ];
     let mut running = FuturesUnordered::new();

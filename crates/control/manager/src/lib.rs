@@ -19,6 +19,7 @@ mod dispatch;
 mod error;
 mod events;
 mod expiry;
+mod file_copies;
 mod forecast;
 mod handler;
 mod images;

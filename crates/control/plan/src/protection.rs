@@ -94,6 +94,12 @@ fn namesake(store: &Store, service: &Service) -> Option<String> {
     Some(format!("another service has other files under the name {name}: copy these to a volume with a name of its own"))
 }
 
+/// True if a service has devices of its node, such as a GPU.
+pub(crate) fn has_devices(spec: &ServiceSpec) -> bool {
+    let host = spec.task.container.settings.as_ref().map(|settings| &settings.host);
+    host.is_some_and(|host| !host.devices.is_empty() || !host.runtime.requests.is_empty())
+}
+
 /// Returns the reason why a service cannot continue on another node.
 fn need_of_node(spec: &ServiceSpec) -> Option<String> {
     let container = &spec.task.container;
@@ -101,10 +107,8 @@ fn need_of_node(spec: &ServiceSpec) -> Option<String> {
     // `skep up` adds a constraint unless all nodes have the path. Other clients do not check that.
     let is_checked = constraint.is_none() && container.labels.contains_key(COMPOSE_LABEL);
     let mut binds = container.mounts.iter().filter(|mount| mount.kind == MountKind::Bind && !is_checked);
-    let host = container.settings.as_ref().map(|settings| &settings.host);
-    let has_devices = host.is_some_and(|host| !host.devices.is_empty() || !host.runtime.requests.is_empty());
     let need = host_need(spec)
-        .or_else(|| has_devices.then(|| "a device".to_owned()))
+        .or_else(|| has_devices(spec).then(|| "a device".to_owned()))
         .or_else(|| binds.find(|mount| !is_system(Path::new(&mount.source))).map(|mount| mount.source.clone()));
     match (need, constraint) {
         (Some(need), _) => Some(format!("it uses {need} of its node")),

@@ -80,6 +80,8 @@ pub enum ServiceTag {
     Scaled,
     /// It belongs to a preview.
     Expiring,
+    /// It reads files of one node on any node.
+    CopiedFiles,
     /// It has labels of Traefik, or had them in its previous spec.
     Traefik,
     /// The name of its stack.
@@ -102,6 +104,7 @@ impl ServiceTag {
         let specs = std::iter::once(spec).chain(service.previous_spec.as_deref());
         let tags = [
             spec.mode.is_global().then_some(Self::Global),
+            spec.task.container.copied_files().next().map(|_file| Self::CopiedFiles),
             skep_options::follows_jobs(labels).then_some(Self::Follower),
             (skep_options::rebalances(labels) || service.rebalance.is_some()).then_some(Self::Rebalanced),
             skep_options::standby::is_wanted(service).then_some(Self::Standbys),

@@ -4,6 +4,7 @@
 
 mod cancelled;
 mod channel;
+mod file;
 mod image;
 mod receive;
 mod send;
@@ -168,6 +169,9 @@ impl VolumeMoves {
                 let [name] = <[String; 1]>::try_from(volumes).map_err(|_| invalid("a directory is that of one volume"))?;
                 let store = Arc::clone(&self.engine.volumes);
                 Ok(VolumeReport { directory: Some(blocking(move || store.adopt_directory(&name, &path)).await?), ..complete })
+            }
+            VolumeAction::ReadFile(path) => {
+                Ok(VolumeReport { file: Some(blocking(move || file::read(&path)).await?), ..complete })
             }
             VolumeAction::Receive { from, max_bytes, image } => {
                 let (store, host) = (&self.engine.volumes, self.engine.facts().hostname);

@@ -154,6 +154,12 @@ pub trait Executor: Send + Sync + 'static {
         drop(config);
     }
 
+    /// Writes the copy of another node's file, if a secret is one; see [`skep_types::file_copy`].
+    fn write_copy(&self, _file: &StoredFile) {}
+
+    /// Deletes all such copies except those among these secrets.
+    fn retain_copies(&self, _files: &[Arc<StoredFile>]) {}
+
     /// Returns the network configuration that was last applied, including before a restart. Returns `None` if none was
     /// applied or the host has left the swarm.
     async fn dataplane(&self) -> Option<DataPlane>;

@@ -490,8 +490,8 @@ impl<'a> ManagerSession<'a> {
                 worker.remove(&remove);
                 worker.put(put);
             }
-            ManagerMessage::File(file) => worker.stored.put(file),
-            ManagerMessage::ForgetFiles(ids) => worker.stored.forget(&ids),
+            ManagerMessage::File(file) => worker.put_file(file),
+            ManagerMessage::ForgetFiles(ids) => worker.forget_files(&ids),
             ManagerMessage::FileRefused { task, file, why } => worker.stored.refuse(task, file, why),
             ManagerMessage::Logs(request) => logs::serve(inner, *request),
             ManagerMessage::Tunnel(request) => tunnel::serve(inner, *request),

@@ -83,6 +83,10 @@ impl TaskFiles {
         self.0.borrow().files.keys().copied().collect()
     }
 
+    pub(crate) fn all(&self) -> Vec<Arc<StoredFile>> {
+        self.0.borrow().files.values().cloned().collect()
+    }
+
     /// Returns a file that belongs to no task.
     pub(crate) fn find(&self, id: FileId) -> Option<Arc<StoredFile>> {
         self.0.borrow().files.get(&id).cloned()

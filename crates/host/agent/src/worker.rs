@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use skep_types::TaskId;
 use skep_types::clock::Clock;
 use skep_types::control::{Assignment, KnownTask, newer};
+use skep_types::file::StoredFile;
 use skep_types::object::TaskState;
 use skep_types::spec::PortConfig;
+use skep_types::{FileId, TaskId};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -109,6 +110,16 @@ impl Worker {
         self.tasks.insert(id, TaskHandle { target, join: self.runtime.spawn(driver.run()) });
     }
 
+    pub(crate) fn put_file(&self, file: Arc<StoredFile>) {
+        self.executor.write_copy(&file);
+        self.stored.put(file);
+    }
+
+    pub(crate) fn forget_files(&self, ids: &[FileId]) {
+        self.stored.forget(ids);
+        self.executor.retain_copies(&self.stored.all());
+    }
+
     /// Replaces all assignments. Tasks that are not in the list are removed.
     pub(crate) fn complete(&mut self, all: Vec<Assignment>) {
         let assigned: BTreeSet<TaskId> = all.iter().map(|a| a.task.id).collect();
@@ -116,6 +127,8 @@ impl Worker {
         self.remove(&gone);
         self.sent.clear();
         self.complete = true;
+        // The files of all tasks have arrived, so other copies are those of an earlier daemon.
+        self.forget_files(&[]);
         for task in std::mem::take(&mut self.unassigned) {
             if !assigned.contains(&task) {
                 self.remove_unknown(task);

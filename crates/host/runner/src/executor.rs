@@ -5,6 +5,7 @@ mod swarm_host;
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv6Addr};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -37,6 +38,7 @@ use tokio::sync::{mpsc, watch};
 
 pub use self::description::{DiskState, NodeSettings};
 use crate::container::{TASK_LABEL, request};
+use crate::copies::FileCopies;
 use crate::creations::Creations;
 use crate::entry::{self, HostEntry};
 use crate::starts::Starts;
@@ -70,6 +72,7 @@ pub struct TaskRunner {
     settings: RwLock<NodeSettings>,
     /// The overlay networks in the current data plane.
     networks: watch::Sender<BTreeSet<NetworkId>>,
+    copies: FileCopies,
     creations: Creations,
     orders: swarm_host::Orders,
     starts: Starts,
@@ -118,13 +121,14 @@ fn is_missing(error: &ControlError) -> bool {
 
 impl TaskRunner {
     /// Creates the runner. `session` is the runtime for the session with a manager. `addresses6` returns at most the given number of
-    /// IPv6 addresses of this host.
+    /// IPv6 addresses of this host. `copies` is the directory for copies of other nodes' files.
     pub fn new(
         engine: Arc<dyn TaskEngine>,
         images: Arc<dyn TaskImages>,
         attachments: Arc<Attachments>,
         session: Handle,
         addresses6: fn(usize) -> Vec<Ipv6Addr>,
+        copies: PathBuf,
     ) -> Self {
         Self {
             engine,
@@ -134,6 +138,7 @@ impl TaskRunner {
             addresses6,
             settings: RwLock::default(),
             networks: watch::Sender::default(),
+            copies: FileCopies(copies),
             creations: Creations::default(),
             orders: swarm_host::Orders::default(),
             starts: Starts::default(),
@@ -316,6 +321,7 @@ impl Executor for TaskRunner {
         if plane == DataPlane::default() {
             // The host has left the swarm.
             self.networks.send_replace(BTreeSet::new());
+            self.copies.retain(&[]);
             if let Some(volumes) = self.volumes.get() {
                 volumes.leave().await;
             }
@@ -340,6 +346,18 @@ impl Executor for TaskRunner {
             None => None,
         };
         entry.apply(input).await;
+    }
+
+    fn write_copy(&self, file: &StoredFile) {
+        if let Some((_, content)) = file.as_copy()
+            && let Err(error) = self.copies.write(&file.spec.name, &content)
+        {
+            tracing::warn!(copy = file.spec.name, %error, "files: the copy of another node's file was not written");
+        }
+    }
+
+    fn retain_copies(&self, files: &[Arc<StoredFile>]) {
+        self.copies.retain(files);
     }
 
     async fn wait_for_dataplane(&self) {
@@ -367,7 +385,11 @@ impl Executor for TaskRunner {
         for claim in assignment.task.claims().iter().filter(|claim| !arrives(claim)) {
             self.engine.admit_volume(claim).map_err(failed)?;
         }
-        let container = expand::container(assignment, &self.engine.node()).map_err(permanent)?;
+        let mut container = expand::container(assignment, &self.engine.node()).map_err(permanent)?;
+        self.copies.mount(&mut container, assignment.task.node).map_err(|file| ExecError {
+            temporary: true,
+            message: format!("waiting for a copy of {} from node {}", file.path, file.node),
+        })?;
         let id = match self.create(assignment, attached::adapt(request(assignment, &container))).await {
             Ok(id) => id,
             // An earlier call is still in progress.

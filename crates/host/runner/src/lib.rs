@@ -14,6 +14,7 @@ mod arriving;
 mod attached;
 mod attachments;
 mod container;
+mod copies;
 mod creations;
 mod entry;
 mod executor;

@@ -182,6 +182,9 @@ pub struct HostPath {
     /// Last change of the inode: seconds since 1970, and nanoseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub changed: Option<(i64, i64)>,
+    /// Bytes of a regular file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub size: Option<u64>,
     /// Identifies a directory that can be a volume.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub directory: Option<DirectoryId>,

@@ -2,8 +2,9 @@
 
 use std::fmt::Display;
 
-use super::Placement;
+use super::{Placement, ServiceSpec};
 use crate::NodeId;
+use crate::stack::LOOPBACK_LABEL;
 
 const TIE: &str = "node.id==";
 
@@ -31,5 +32,13 @@ impl Placement {
     pub fn names_node(constraint: &str) -> bool {
         let constraint = constraint.replace(' ', "").to_ascii_lowercase();
         constraint.starts_with(TIE) || constraint.starts_with("node.hostname==")
+    }
+}
+
+impl ServiceSpec {
+    /// Returns the only node that opens its ingress ports on loopback addresses. With an invalid label, that node does not exist.
+    #[must_use]
+    pub fn loopback_node(&self) -> Option<NodeId> {
+        self.labels.get(LOOPBACK_LABEL).map(|id| id.parse().unwrap_or_default())
     }
 }

@@ -48,6 +48,8 @@ pub enum PathFact {
         inode: u64,
         /// Last change of the inode: seconds since 1970, and nanoseconds.
         changed: (i64, i64),
+        /// Bytes of a regular file.
+        size: Option<u64>,
     },
     /// The request has failed for this reason.
     Failed(String),
@@ -73,6 +75,15 @@ pub enum PlacementCause {
     Files(String, Vec<NodeFiles>),
     /// It uses the network or sockets of this node.
     Host(String),
+    /// This node opens its ports on loopback addresses, and forwards them to its tasks.
+    Loopback(String),
+    /// It gets a copy of the file at this path, unless it runs on the node that has it.
+    CopiedFile {
+        /// The path.
+        path: String,
+        /// The node.
+        node: String,
+    },
     /// It uses the engine's socket, with which only managers control the swarm.
     Managers,
     /// This node has the directory with the files of a volume.

@@ -307,8 +307,9 @@ async fn provide_files(
     for path in needs.directories.keys().filter(|path| is_on_node && Path::new(path).starts_with(directory)) {
         paths.insert(path.clone(), [(manager.to_owned(), PathAnswer::Found(paths::describe(app, path).await?))].into());
     }
-    // A key gets no answers, and deploys these volumes as they are. It would be refused if the plan had to request them.
-    paths.extend(paths::ask_nodes(app, &needs.bound).await?);
+    // A key gets no answers, and deploys these mounts as they are. It would be refused if the plan had to request them.
+    let read_only = needs.paths.values().flatten().filter(|path| !needs.directories.contains_key(*path));
+    paths.extend(paths::ask_nodes(app, &read_only.chain(&needs.bound).cloned().collect()).await?);
     let files =
         FilesBody { manager: manager.to_owned(), project, filled: uploads.new_volumes(), paths, volumes: needs.directories };
     Ok((uploads, needs.notes, GoalContext { paths: needs.paths, questions: needs.questions, files, ..GoalContext::default() }))

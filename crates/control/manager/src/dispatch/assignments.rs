@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use skep_options::hosts;
 use skep_state::Store;
 use skep_types::control::{AssignedNetwork, Assignment, NodeLocalNetwork};
-use skep_types::file::SecretDriverRequest;
+use skep_types::file::{FileKind, SecretDriverRequest};
 use skep_types::object::{Task, TaskState};
 use skep_types::spec::{EndpointSpec, Labels, PortConfig, Protocol, PublishMode};
 use skep_types::{FileId, NodeId, TaskId, Time, template};
@@ -36,6 +36,8 @@ pub(crate) fn files_of_node(store: &Store, node: NodeId) -> NeededFiles {
     let unfinished = store.tasks_of_node(node).filter(|t| is_assigned(t) && !t.status.state.is_terminal());
     for t in unfinished {
         let Some(spec) = store.revision(t.service, t.revision) else { continue };
+        let copies = spec.container.copied_files().filter(|file| file.node != node);
+        out.kept.extend(copies.filter_map(|file| Some(store.file_by_name(FileKind::Secret, &file.name())?.id)));
         for id in spec.container.files.iter().map(|f| f.id) {
             match store.file(id).map(|f| f.spec.driver.is_some()) {
                 Some(false) => drop(out.kept.insert(id)),

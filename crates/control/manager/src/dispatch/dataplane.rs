@@ -83,6 +83,7 @@ pub(crate) fn affected(c: &Change) -> bool {
         Change::Service { old, new, .. } => match (old, new) {
             (Some(a), Some(b)) => {
                 a.ports != b.ports
+                    || a.spec.loopback_node() != b.spec.loopback_node()
                     || a.vips != b.vips
                     || a.spec.name != b.spec.name
                     || skep_options::main_service(&a.spec) != skep_options::main_service(&b.spec)

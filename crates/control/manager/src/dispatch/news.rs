@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use skep_options::hosts;
-use skep_state::{Change, Store};
+use skep_state::{Change, ServiceTag, Store};
 use skep_types::object::{Task, TaskState};
 use skep_types::{NodeId, ServiceId, TaskId};
 
@@ -127,6 +127,10 @@ impl SortedNews {
             }
             Change::Service { id, .. } if ports(before, *id) != ports(store, *id) => {
                 store.tasks_of_service(*id).for_each(|task| self.add_task(task));
+            }
+            Change::File { new: Some(file), .. } if file.as_copy().is_some() => {
+                let readers = store.services_with(ServiceTag::CopiedFiles);
+                readers.flat_map(|service| store.tasks_of_service(service.id)).for_each(|task| self.add_task(task));
             }
             Change::Node { id, .. } => _ = self.of(*id),
             Change::Cluster { .. } => _ = self.for_all.get_or_insert_default(),

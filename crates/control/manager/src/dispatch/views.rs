@@ -84,7 +84,10 @@ pub(super) struct Views {
     backends: BTreeMap<ServiceId, List<IngressBackend>>,
     /// See [`groups::incomplete_tasks`]. Only services that have some.
     incomplete: BTreeMap<ServiceId, BTreeSet<TaskId>>,
+    /// The ports that all nodes open.
     ports: List<IngressPort>,
+    /// The ports that only one node opens, on its loopback addresses.
+    own_ports: BTreeMap<NodeId, List<IngressPort>>,
     common: Common,
     /// Unions of two lists, by their digests. Like `edits`, it is cleared by each update, so it is limited by the number of sessions.
     unions: BTreeMap<[u64; 2], List<Peer>>,
@@ -105,11 +108,11 @@ fn set<T: Keyed>(list: &mut List<T>, item: T, is_present: bool) {
     }
 }
 
-fn set_backend<T: Keyed>(lists: &mut BTreeMap<ServiceId, List<T>>, service: ServiceId, backend: T, is_present: bool) {
-    let list = lists.entry(service).or_default();
-    set(list, backend, is_present);
+fn set_in<K: Ord + Copy, T: Keyed>(lists: &mut BTreeMap<K, List<T>>, key: K, item: T, is_present: bool) {
+    let list = lists.entry(key).or_default();
+    set(list, item, is_present);
     if list.is_empty() {
-        lists.remove(&service);
+        lists.remove(&key);
     }
 }
 
@@ -179,12 +182,13 @@ impl Views {
                 self.set_node(node, is_present, &mut memberships);
             }
         }
+        let mut nodes = touched.nodes.clone();
         for (tables, is_present) in versions {
             for service in touched.services.iter().filter_map(|id| tables.service(*id)) {
                 self.set_service(service, is_present, &mut memberships);
+                nodes.extend(service.spec.loopback_node());
             }
         }
-        let mut nodes = touched.nodes.clone();
         for (network, members) in memberships {
             if self.refresh_network(network, &members) {
                 nodes.extend(self.nodes_on(Some(network)));
@@ -234,9 +238,9 @@ impl Views {
             if Some(network) != self.ingress {
                 let parts = self.networks.entry(network).or_default();
                 set(&mut parts.endpoints, dataplane::task_endpoint(task, node, addr), is_present);
-                set_backend(&mut parts.backends, task.service, addr, is_backend);
+                set_in(&mut parts.backends, task.service, addr, is_backend);
             } else if serves {
-                set_backend(&mut self.backends, task.service, IngressBackend { addr, node, task: Some(task.id) }, is_backend);
+                set_in(&mut self.backends, task.service, IngressBackend { addr, node, task: Some(task.id) }, is_backend);
             }
         }
     }
@@ -273,7 +277,12 @@ impl Views {
 
     fn set_service(&mut self, service: &Service, is_present: bool, memberships: &mut Memberships) {
         for port in dataplane::ports(service, &self.backends.get(&service.id).cloned().unwrap_or_default()) {
-            set(&mut self.ports, port, is_present);
+            match service.spec.loopback_node() {
+                Some(node) if port.host_ip.is_some_and(|address| address.is_loopback()) => {
+                    set_in(&mut self.own_ports, node, port, is_present);
+                }
+                _ => set(&mut self.ports, port, is_present),
+            }
         }
         for attachment in &service.spec.task.networks {
             memberships.entry(attachment.target).or_default();
@@ -362,7 +371,10 @@ impl Views {
     /// Returns the data plane of a node. Its peers may include the node itself; see [`DataPlane::without_own_peer`].
     pub(super) fn of_node(&mut self, id: NodeId) -> DataPlane {
         let peers = self.peers_of(id);
-        let Common { ingress, object, entry, lost, .. } = self.common.clone();
+        let Common { mut ingress, object, entry, lost, .. } = self.common.clone();
+        if let Some(own) = self.own_ports.get(&id) {
+            ingress = ingress.map(|view| view.with(|view| view.ports.put_all(own)));
+        }
         let overlays = self.networks_of(id).filter_map(|network| self.networks.get(&network));
         let (networks, mut shown): (Vec<_>, Vec<_>) =
             overlays.filter_map(|parts| parts.view.clone().zip(parts.object.clone())).unzip();

@@ -12,6 +12,7 @@ use skep_types::recovery::{
     SavedStack, SwarmBackup, VolumeBackups,
 };
 use skep_types::spec::{Labels, MountKind, ServiceSpec};
+use skep_types::stack::LOOPBACK_LABEL;
 use skep_types::stamp::VolumeFiles;
 use skep_types::stored_backup::StoredBackup;
 use skep_types::{NetworkId, NodeId, OriginId};
@@ -261,8 +262,12 @@ impl Planner<'_> {
             let removed = nodes.fit(&mut spec.task.placement.constraints, node);
             plan.differences.extend(removed.into_iter().map(|one| (spec.name.clone(), Difference::Constraint(one))));
         }
+        if let Some(node) = spec.loopback_node().and_then(|former| nodes.of(Some(former))) {
+            spec.labels.insert(LOOPBACK_LABEL.to_owned(), node.id.to_string());
+        }
+        let copied: Vec<String> = spec.task.container.copied_files().map(|file| file.path).collect();
         let binds = spec.task.container.mounts.iter_mut().filter(|mount| mount.kind == MountKind::Bind);
-        for mount in binds.filter(|mount| !is_system(Path::new(&mount.source))) {
+        for mount in binds.filter(|mount| !is_system(Path::new(&mount.source)) && !copied.contains(&mount.source)) {
             // The task must not start with an empty directory.
             mount.bind.create_source = false;
             plan.differences.push((spec.name.clone(), Difference::Path(mount.source.clone())));

@@ -13,6 +13,7 @@ use skep_types::stack_plan::{GivenSetting, Interruption, StackService};
 use skep_types::volume::on_node;
 
 use super::compare;
+use crate::protection::has_devices;
 
 /// Time in which failed health checks do not end a new task with files, unless the service has a deadline.
 const SLOW_START: Duration = Duration::from_secs(300);
@@ -77,14 +78,13 @@ fn may_end(spec: &ServiceSpec) -> bool {
 
 /// Returns the reason why the new task of a service cannot start while the old one runs.
 fn obstacle(spec: &ServiceSpec) -> Option<Interruption> {
-    let host = spec.task.container.settings.as_ref().map(|settings| &settings.host);
     let resources = &spec.task.resources;
     let reserves = resources.reserve_nano_cpus > 0 || resources.reserve_memory > 0 || !resources.reserve_generic.is_empty();
     let obstacles = [
         (spec.task.container.writes_files() && !serves_shared_files(spec), Interruption::WritesFiles),
         (spec.endpoint.ports.iter().any(|port| port.mode == PublishMode::Host), Interruption::HostPort),
         (uses_host_network(spec), Interruption::HostNetwork),
-        (host.is_some_and(|host| !host.devices.is_empty() || !host.runtime.requests.is_empty()), Interruption::Device),
+        (has_devices(spec), Interruption::Device),
         (spec.task.placement.max_replicas > 0, Interruption::MaxReplicas),
         (reserves, Interruption::Reservations),
         (spec.mode.is_global(), Interruption::Global),

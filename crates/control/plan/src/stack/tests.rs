@@ -6,6 +6,7 @@ mod compose;
 mod data;
 mod mounts;
 mod removal;
+mod untied;
 mod versions;
 
 use std::time::Duration;

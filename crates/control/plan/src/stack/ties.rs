@@ -3,8 +3,10 @@
 //! checked.
 
 mod bound;
+mod copies;
 mod directories;
 mod host;
+mod loopback;
 mod search;
 mod users;
 
@@ -29,6 +31,8 @@ pub(super) fn plan(store: &Store, facts: &FileFacts, services: &mut [StackServic
     let facts = &bound::with_names(store, facts, services);
     let mut finder = NodeFinder { store, facts, selected, plan };
     finder.use_existing(services);
+    finder.forward_loopback(services);
+    finder.copy_files(services);
     finder.check_groups(services);
     finder.check_new_volumes(services);
     for users in users::find(services) {
@@ -156,6 +160,8 @@ impl<'a> NodeFinder<'a> {
         let is_written = members.iter().any(|service| users.is_written_by(&service.spec));
         let deployed = self.deployed(users, members);
         let mut known: BTreeSet<NodeId> = deployed.iter().filter_map(|old| old.spec.task.placement.tie()).collect();
+        let copied = deployed.iter().flat_map(|old| old.spec.task.container.copied_files());
+        known.extend(copied.filter(|file| users.files.contains(&NodeFiles::Path(file.path.clone()))).map(|file| file.node));
         if known.is_empty() && !deployed.is_empty() {
             if !is_written {
                 return Ok(None);

@@ -12,6 +12,7 @@ mod previews;
 mod recovery;
 mod removal;
 mod second_deploy;
+mod untied;
 mod versions;
 mod volumes;
 

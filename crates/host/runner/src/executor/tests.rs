@@ -196,7 +196,7 @@ fn runner() -> (Arc<Host>, Arc<TaskRunner>) {
     let host = Arc::new(Host::default());
     let (engine, images) = (Arc::clone(&host) as _, Arc::clone(&host) as _);
     let addresses6 = |max| vec![Ipv6Addr::LOCALHOST; max];
-    (host, Arc::new(TaskRunner::new(engine, images, Arc::default(), Handle::current(), addresses6)))
+    (host, Arc::new(TaskRunner::new(engine, images, Arc::default(), Handle::current(), addresses6, Default::default())))
 }
 
 fn plane(networks: &[NetworkId]) -> DataPlane {

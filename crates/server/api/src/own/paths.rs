@@ -61,6 +61,7 @@ fn read(path: &Path) -> std::io::Result<HostPath> {
         empty: Some(is_empty),
         inode: Some(meta.ino()),
         changed: Some((meta.ctime(), meta.ctime_nsec())),
+        size: meta.is_file().then_some(meta.len()),
         ..HostPath::default()
     })
 }

@@ -60,7 +60,8 @@ pub(crate) fn addresses(services: &[Value], node: &str) -> Vec<ServiceAddress> {
         }
         for port in ports() {
             let published = port["PublishedPort"].as_u64().unwrap_or(0);
-            if published == 0 || port["PublishMode"] == "host" {
+            let is_loopback = text(&port["HostIP"]).parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback());
+            if published == 0 || port["PublishMode"] == "host" || is_loopback {
                 continue;
             }
             let protocol = text(&port["Protocol"]);
@@ -302,6 +303,8 @@ mod tests {
             service("job", "", &[(5, "tcp", "ingress")]),
         ];
         services[2]["Endpoint"]["Ports"][0]["HostIP"] = json!("127.0.0.1");
+        assert!(addresses(&services[2..3], "n").is_empty(), "no other computer reaches a loopback address");
+        services[2]["Endpoint"]["Ports"][0]["HostIP"] = json!("10.0.0.1");
         services[3]["Spec"]["Mode"] = json!({"ReplicatedJob": {}});
         let checked = |address: ServiceAddress| {
             let response = CheckResult { is_refused: address.url != "http://n", ..CheckResult::default() };

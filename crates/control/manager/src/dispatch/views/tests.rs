@@ -247,3 +247,20 @@ fn slot_gets_no_requests_while_a_member_in_its_network_is_missing() {
     assert_eq!(put(3, 1, stopped, running), [10]);
     assert_eq!(put(4, 0, stopped, running), [10, 11], "the member may not be the one that listens");
 }
+
+#[test]
+fn port_on_loopback_opens_only_on_its_node() {
+    let mut swarm = Swarm::new(3);
+    for owner in [1, 2] {
+        let Op::PutService(mut web) = service(0, 0) else { unreachable!() };
+        web.ports[0].host_ip = Some(Ipv4Addr::LOCALHOST.into());
+        web.spec.labels.insert(skep_types::stack::LOOPBACK_LABEL.to_owned(), NodeId(id(owner)).to_string());
+        swarm.apply(vec![Op::PutService(web)]);
+        swarm.apply(vec![task(1, 0, 0, 5, TaskState::Running)]);
+        for n in 0..3 {
+            let ports = &swarm.agents[&NodeId(id(n))].1.ingress.as_ref().unwrap().ports;
+            let backends: Vec<_> = ports.iter().map(|port| port.backends.len()).collect();
+            assert_eq!(backends, if n == owner { vec![1] } else { vec![] }, "node {n}");
+        }
+    }
+}

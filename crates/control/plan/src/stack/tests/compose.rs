@@ -36,7 +36,7 @@ pub(super) fn service(name: &str, mounts: &[&str]) -> StackService {
 /// Returns a goal in which each node has answered for each path. A node with the number 0 has no files there, and equal numbers stand for
 /// the same directory.
 pub(super) fn goal(services: Vec<StackService>, paths: &[(&str, [u64; 3])]) -> StackSpec {
-    let fact = |inode| if inode == 0 { PathFact::Missing } else { PathFact::Filled { inode, changed: (1, 1) } };
+    let fact = |inode| if inode == 0 { PathFact::Missing } else { PathFact::Filled { inode, changed: (1, 1), size: None } };
     let answers = |(path, inodes): &(&str, [u64; 3])| ((*path).to_owned(), (1..).map(NodeId).zip(inodes.map(fact)).collect());
     let facts = FileFacts { manager: NodeId(1), paths: paths.iter().map(answers).collect(), ..FileFacts::default() };
     StackSpec { services, facts: Some(facts), ..StackSpec::default() }
@@ -55,7 +55,7 @@ pub(super) fn carry_out(store: &mut Store, plan: &StackPlan) {
     }
 }
 
-fn port(mode: PublishMode, host_ip: Option<[u8; 4]>) -> PortConfig {
+pub(super) fn port(mode: PublishMode, host_ip: Option<[u8; 4]>) -> PortConfig {
     PortConfig {
         name: String::new(),
         protocol: Protocol::Tcp,

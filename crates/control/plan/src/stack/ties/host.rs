@@ -12,6 +12,7 @@ use skep_types::path::{is_engine_socket, is_runtime, is_socket};
 use skep_types::spec::{MountKind, PortConfig, Role, ServiceSpec};
 use skep_types::stack_plan::{Notice, PlacementCause, StackService};
 
+use super::loopback::is_local;
 use super::users::local_volumes;
 use super::{NodeFinder, add_tie, keys};
 use crate::constraint::admits;
@@ -23,17 +24,16 @@ const ON_MANAGERS: &str = "node.role==manager";
 
 /// Names the way in which a service communicates through its host, unless the files have prepared it for several.
 pub(crate) fn host_need(spec: &ServiceSpec) -> Option<String> {
-    let loopback =
-        |port: &PortConfig| Some(format!("the port {}:{}", port.host_ip.filter(IpAddr::is_loopback)?, port.published));
+    let named = |port: &PortConfig| Some(format!("the port {}:{}", port.host_ip?, port.published));
     let is_shared = |path: &&Path| (is_runtime(path) || is_socket(path)) && !is_engine_socket(path);
     let need = uses_host_network(spec)
         .then(|| "the network".to_owned())
-        .or_else(|| spec.endpoint.ports.iter().find_map(loopback))
+        .or_else(|| spec.endpoint.ports.iter().filter(|port| is_local(port)).find_map(named))
         .or_else(|| bound_paths(spec).find(is_shared).map(|path| path.display().to_string()));
     need.filter(|_need| !is_for_swarm(spec))
 }
 
-fn needs_host(spec: &ServiceSpec) -> bool {
+pub(super) fn needs_host(spec: &ServiceSpec) -> bool {
     host_need(spec).is_some()
 }
 
@@ -49,7 +49,7 @@ fn is_for_swarm(spec: &ServiceSpec) -> bool {
         || spec.task.resources.reserve_nano_cpus > 0
 }
 
-fn has_constraints(service: &&StackService) -> bool {
+pub(super) fn has_constraints(service: &&StackService) -> bool {
     !service.spec.task.placement.constraints.is_empty()
 }
 
@@ -79,7 +79,8 @@ impl NodeFinder<'_> {
         if members.iter().all(has_constraints) || members.iter().all(runs_untied) {
             return;
         }
-        let Some(node) = self.host_of(&members) else {
+        let with_ports = services.iter().find_map(|service| service.spec.loopback_node());
+        let Some(node) = self.host_of(&members, with_ports) else {
             return self.plan.notices.push((members[0].spec.name.clone(), Notice::NoCommonHost(keys(&members))));
         };
         let is_free = !members.iter().any(has_constraints);
@@ -130,8 +131,8 @@ impl NodeFinder<'_> {
         local_volumes(spec).any(|name| is_held(self.store, name, node)).then_some(node)
     }
 
-    /// Prefers the node that the services have, then that of their volumes, then the manager.
-    fn host_of(&self, members: &[&StackService]) -> Option<NodeId> {
+    /// Prefers the node that the services have, then that with the stack's ports on loopback, then that of their volumes, then the manager.
+    fn host_of(&self, members: &[&StackService], with_ports: Option<NodeId>) -> Option<NodeId> {
         let any_tie = || members.iter().find_map(|one| self.store.service_by_name(&one.spec.name)?.spec.task.placement.tie());
         let tie = members.iter().find_map(|one| self.tie_of_files(&one.spec)).or_else(any_tie);
         let is_away = tie.and_then(|node| self.store.node(node)).is_some_and(|node| !node.accepts_tasks());
@@ -139,8 +140,11 @@ impl NodeFinder<'_> {
             return tie;
         }
         let volumes = members.iter().flat_map(|service| local_volumes(&service.spec));
-        let mut candidates =
-            tie.into_iter().chain(volumes.flat_map(|name| self.volume_nodes(name))).chain([self.facts.manager]);
+        let mut candidates = tie
+            .into_iter()
+            .chain(with_ports)
+            .chain(volumes.flat_map(|name| self.volume_nodes(name)))
+            .chain([self.facts.manager]);
         candidates.find(|node| self.fits(members, *node)).or_else(|| self.choose(members))
     }
 }

@@ -86,7 +86,7 @@ impl<'a> NodeFinder<'a> {
     /// Returns the nodes with different files at a path.
     fn path_nodes(&self, path: &str, answers: &[(NodeId, &PathFact)], members: &[&StackService]) -> Vec<NodeId> {
         let identity = |(node, fact): &(NodeId, &PathFact)| match fact {
-            PathFact::Filled { inode, changed } => Some(((*inode, *changed), *node)),
+            PathFact::Filled { inode, changed, .. } => Some(((*inode, *changed), *node)),
             _ => None,
         };
         let filled: Vec<_> = answers.iter().filter_map(identity).collect();

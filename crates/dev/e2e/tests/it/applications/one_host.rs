@@ -165,7 +165,9 @@ services:
 fn drain_names_a_database_that_its_loopback_port_ties() {
     needs!();
     let shop = Project::on(2);
-    let _ = shop.up("services: {db: {<<: *idle, ports: ['127.0.0.1:5432:5432'], volumes: [/data]}}", "").ok();
+    let _ = shop
+        .up("services: {db: {<<: *idle, ports: ['127.0.0.1:5432:5432', '127.0.0.2:5432:5432'], volumes: [/data]}}", "")
+        .ok();
     let drained = shop.skep("node update --availability drain manager");
     assert!(drained.code == 0 && drained.err.contains("stop and wait, because they can only run on manager"), "{drained:?}");
 }

@@ -282,7 +282,7 @@ fn keys_have_their_effect_or_stop_the_deploy() {
     assert_eq!(laptop.inside("client.1", "wget -qO- http://database/; wget -qO- http://other/").ok(), "private\nprivate");
     assert!(!laptop.inside("alone.1", "cat /proc/net/dev").ok().contains("eth"));
     assert!(laptop.skep("service inspect --format {{.Spec.Labels}} shop_client").ok().contains("skep.volume.wait:5m"));
-    assert_eq!(on(&laptop.bed, laptop.host_of("db"), "curl -sS http://127.0.0.1:15432/").ok(), "private");
+    assert_eq!(on(&laptop.bed, "manager", "curl -sS http://127.0.0.1:15432/").ok(), "private");
     for host in HOSTS {
         assert!(web::get(&laptop.bed.address(host), 15432).is_err(), "{host}");
     }
@@ -292,7 +292,8 @@ fn keys_have_their_effect_or_stop_the_deploy() {
     laptop.write(".env", "COMPOSE_PROJECT_NAME=staging\nCOMPOSE_FILE=compose.yaml:more.yaml\n");
     laptop.write("more.yaml", "services: {extra: {image: 'busybox:1.28', pull_policy: never}}");
     laptop.skep("up").fails("Use -p shop for that stack and its volumes, or -p staging for a new one");
-    assert!(laptop.skep("up --dry-run -p staging").out.contains("+ service staging_extra"));
+    laptop.skep("up --dry-run -p staging").fails("port '15432' is already in use by service 'shop_db'");
+    assert!(laptop.skep("up --dry-run -p staging extra").out.contains("+ service staging_extra"));
     let _ = laptop.skep("down -p shop").ok();
     assert!(laptop.skep("up --dry-run").out.contains("+ service staging_db"));
 }

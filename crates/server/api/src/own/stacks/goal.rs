@@ -118,7 +118,9 @@ fn facts(body: FilesBody) -> Handled<FileFacts> {
         PathAnswer::Failed(cause) => PathFact::Failed(cause),
         PathAnswer::Found(HostPath { exists: false, .. }) => PathFact::Missing,
         PathAnswer::Found(HostPath { empty: Some(true), .. }) => PathFact::Empty,
-        PathAnswer::Found(HostPath { inode: Some(inode), changed: Some(changed), .. }) => PathFact::Filled { inode, changed },
+        PathAnswer::Found(HostPath { inode: Some(inode), changed: Some(changed), size, .. }) => {
+            PathFact::Filled { inode, changed, size }
+        }
         PathAnswer::Found(_) => PathFact::Failed("its answer has no inode".to_owned()),
     };
     let manager = node_id(&body.manager)?;
