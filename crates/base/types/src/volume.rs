@@ -26,6 +26,19 @@ pub fn is_on_disk(driver: &str, kind: &str) -> bool {
     matches!(driver, "" | "local") && ON_DISK.contains(&kind)
 }
 
+/// Returns the path of a node that the options of a volume make its content. `option` returns the value of one of them.
+pub fn bound_path<'a>(option: impl Fn(&str) -> Option<&'a str>) -> Option<&'a str> {
+    if option("o")?.split(',').any(|flag| flag.trim() == "bind") { option("device") } else { None }
+}
+
+impl Mount {
+    /// Returns the [`bound_path`] of a volume.
+    #[must_use]
+    pub fn bound_path(&self) -> Option<&str> {
+        bound_path(|key| self.volume_options.get(key).map(String::as_str))
+    }
+}
+
 /// Returns the named volumes of a container whose files are on one node only. Anonymous volumes are new for every task.
 pub fn on_node(container: &ContainerSpec) -> impl Iterator<Item = &str> {
     let is_kept = |mount: &&Mount| {

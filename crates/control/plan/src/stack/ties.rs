@@ -10,7 +10,7 @@ mod loopback;
 mod search;
 mod users;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use skep_options::volume::has_one_copy;
 use skep_options::{GROUP, VOLUME_SHARED};
@@ -28,8 +28,8 @@ use crate::constraint::admits;
 
 /// Adds the volumes and constraints to the services, and their causes to the plan. The first `selected` services are deployed.
 pub(super) fn plan(store: &Store, facts: &FileFacts, services: &mut [StackService], selected: usize, plan: &mut StackPlan) {
-    let facts = &bound::with_names(store, facts, services);
-    let mut finder = NodeFinder { store, facts, selected, plan };
+    let volumes = &bound::names(store, facts, services);
+    let mut finder = NodeFinder { store, facts, volumes, selected, plan };
     finder.use_existing(services);
     finder.forward_loopback(services);
     finder.copy_files(services);
@@ -81,6 +81,8 @@ fn keys(services: &[&StackService]) -> Vec<String> {
 struct NodeFinder<'a> {
     store: &'a Store,
     facts: &'a FileFacts,
+    /// The paths that may become volumes, each with its name.
+    volumes: &'a BTreeMap<String, String>,
     /// Number of the services that are deployed. The others follow them.
     selected: usize,
     plan: &'a mut StackPlan,

@@ -75,8 +75,7 @@ pub(super) fn is_global(spec: &Value) -> bool {
 
 /// Returns the path of a node that the options of a volume make its content.
 pub(super) fn bound_path(mount: &Value) -> Option<&str> {
-    let options = &mount["VolumeOptions"]["DriverConfig"]["Options"];
-    if text(&options["o"]).split(',').any(|flag| flag.trim() == "bind") { options["device"].as_str() } else { None }
+    skep_types::volume::bound_path(|key| mount["VolumeOptions"]["DriverConfig"]["Options"][key].as_str())
 }
 
 /// Returns the directories that volumes bind without further options, and that no other mount of the stack overlaps.

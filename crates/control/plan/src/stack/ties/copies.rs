@@ -35,7 +35,7 @@ impl NodeFinder<'_> {
     /// Takes these files from the paths that tie services.
     pub(super) fn copy_files(&mut self, services: &mut [StackService]) {
         for StackService { spec, paths, .. } in services.iter_mut().filter(|service| !needs_node(&service.spec)) {
-            let read_only = paths.iter().filter(|path| !self.facts.volumes.contains_key(*path));
+            let read_only = paths.iter().filter(|path| !self.volumes.contains_key(*path));
             let found = |path: &String| Some(CopiedFile { node: self.source_of(spec, path)?, path: path.clone() });
             let files: Vec<CopiedFile> = read_only.filter_map(found).collect();
             for file in files {

@@ -15,7 +15,6 @@ use skep_types::stamp::{ClaimedFiles, NodeVolume};
 use skep_types::{NodeId, Time};
 
 use super::NodeFinder;
-use super::bound::is_bound_to;
 use super::users::{local_volumes, path_of};
 use crate::volume::{generation, has_files, is_missing, is_unconfirmed, record_at, users};
 
@@ -50,7 +49,7 @@ fn convert(services: &mut [StackService], path: &str, volume: &str, root: &str) 
         paths.remove(path);
         let volume_labels: Labels =
             spec.labels.get_key_value(STACK_LABEL).map(|(key, stack)| (key.clone(), stack.clone())).into_iter().collect();
-        for mount in spec.task.container.mounts.iter_mut().filter(|mount| is_bound_to(mount, path)) {
+        for mount in spec.task.container.mounts.iter_mut().filter(|mount| mount.bound_path() == Some(path)) {
             let part = Path::new(path).strip_prefix(root).unwrap_or(Path::new("")).join(&mount.subpath);
             part.to_string_lossy().trim_end_matches('/').clone_into(&mut mount.subpath);
             volume.clone_into(&mut mount.source);
@@ -110,7 +109,7 @@ impl<'a> NodeFinder<'a> {
 
     /// Converts the paths that are volumes already.
     pub(super) fn use_existing(&mut self, services: &mut [StackService]) {
-        for (path, name) in &self.facts.volumes {
+        for (path, name) in self.volumes {
             let Some(user) = services.iter().find(|service| service.paths.contains(path)) else { continue };
             let Some((volume, root)) = self.existing(path, name, services) else { continue };
             self.compare(&user.spec, volume, root);
@@ -209,7 +208,7 @@ impl<'a> NodeFinder<'a> {
     /// Converts a path of a node, if it can be a volume. Returns whether it did.
     pub(super) fn adopt(&mut self, path: &str, node: NodeId, services: &mut [StackService]) -> bool {
         let store = self.store;
-        let Some((name, node)) = self.facts.volumes.get(path).zip(store.node(node)) else { return false };
+        let Some((name, node)) = self.volumes.get(path).zip(store.node(node)) else { return false };
         let members: Vec<&ServiceSpec> = services.iter().filter(|one| one.paths.contains(path)).map(|one| &one.spec).collect();
         let is_wanted = needs_protection(store, members.iter().copied());
         let is_bound =
@@ -263,12 +262,14 @@ impl<'a> NodeFinder<'a> {
                 && !mount.source.contains("{{")
         };
         // As under Docker, the directory of such a volume is not created.
-        if found.is_none() && members.iter().flat_map(|spec| &spec.task.container.mounts).any(|mount| is_bound_to(mount, path))
+        if found.is_none()
+            && members.iter().flat_map(|spec| &spec.task.container.mounts).any(|mount| mount.bound_path() == Some(path))
         {
             return Some(Unfit::NoDirectory);
         }
-        let is_bound_volume =
-            |mount: &Mount| mount.kind == MountKind::Volume && path_of(mount).starts_with(path) && !is_bound_to(mount, path);
+        let is_bound_volume = |mount: &Mount| {
+            mount.kind == MountKind::Volume && path_of(mount).starts_with(path) && mount.bound_path() != Some(path)
+        };
         let selected: BTreeSet<&String> =
             services[..self.selected].iter().filter(|one| one.paths.contains(path)).map(|one| &one.spec.name).collect();
         let is_planned = |name: &String| services[..self.selected].iter().any(|one| one.spec.name == *name);
@@ -276,7 +277,8 @@ impl<'a> NodeFinder<'a> {
         let mut others =
             services[..self.selected].iter().map(|one| &one.spec).filter(|spec| !selected.contains(&spec.name)).chain(deployed);
         let uses_path = |spec: &ServiceSpec| {
-            binds(spec, path).next().is_some() || spec.task.container.mounts.iter().any(|mount| is_bound_to(mount, path))
+            binds(spec, path).next().is_some()
+                || spec.task.container.mounts.iter().any(|mount| mount.bound_path() == Some(path))
         };
         let is_elsewhere = |volume: &str| self.volume_nodes(volume).first().is_some_and(|holder| *holder != node.id);
         let reasons = [

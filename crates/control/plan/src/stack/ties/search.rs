@@ -9,7 +9,6 @@ use skep_types::spec::Mount;
 use skep_types::stack_plan::{NodeFiles, Obstacle, PathFact, StackService};
 
 use super::NodeFinder;
-use super::bound::is_bound_to;
 use super::users::{FileUsers, path_of};
 
 /// The result of a search.
@@ -91,7 +90,7 @@ impl<'a> NodeFinder<'a> {
         };
         let filled: Vec<_> = answers.iter().filter_map(identity).collect();
         let mounts = || members.iter().flat_map(|one| &one.spec.task.container.mounts);
-        if filled.is_empty() && mounts().any(|mount| is_bound_to(mount, path)) {
+        if filled.is_empty() && mounts().any(|mount| mount.bound_path() == Some(path)) {
             // No node creates the directory of such a volume.
             let mut nodes = answers.iter().filter(|(_, fact)| **fact == PathFact::Empty).map(|(node, _)| *node);
             return nodes.find(|node| self.fits(members, *node)).into_iter().collect();

@@ -34,7 +34,7 @@ impl FileUsers {
 
 /// Returns the source of a bind mount, or the path that the options of a volume name.
 pub(super) fn path_of(mount: &Mount) -> &Path {
-    Path::new(mount.volume_options.get("device").unwrap_or(&mount.source))
+    Path::new(mount.bound_path().unwrap_or(&mount.source))
 }
 
 /// Returns the named volumes of a service that are in the data root of one node.
