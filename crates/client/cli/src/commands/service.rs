@@ -51,6 +51,7 @@ const WAITING: &str = "
     -d --detach bool Exit immediately instead of waiting for the service to converge
     --wait bool Wait for the service to converge (default; overrides --detach)";
 const TRY: &str = "--try list* Only show what autoscaling would have done with a setting such as cpu=60%";
+const SCALE: &str = "-y --yes bool Do not ask before a volume with backups starts empty";
 const RM: &str = "--wait bool Wait until all tasks have stopped";
 const ROLLBACK: &str = "-q --quiet bool Suppress progress output";
 
@@ -209,7 +210,7 @@ pub const GROUP: Command = Command::group(
             "SERVICE=REPLICAS [SERVICE=REPLICAS...]",
             "Scale one or multiple replicated services",
             Arity::AtLeast(1),
-            &[WAITING, TRY],
+            &[WAITING, TRY, SCALE],
             |a, m| Box::pin(update::scale(a, m)),
         )
         .with_examples(&["service scale web=5 api=2", "service scale --try cpu=60% web"]),

@@ -63,7 +63,7 @@ struct Affected {
     copied: BTreeSet<String>,
 }
 
-/// Describes the services whose files are only on these nodes, before the nodes are removed. Returns an empty text if there are none.
+/// Describes the services and unused volumes whose files are only on these nodes, before the nodes are removed. Returns an empty text if there are none.
 /// `can_move` says that the user can still save the files.
 pub async fn describe_risks(app: &App, nodes: &[&Value], can_move: bool) -> Result<String, Failure> {
     let Affected { left, waiting, tied, copied } = affected(app, nodes, false).await?;
@@ -72,9 +72,22 @@ pub async fn describe_risks(app: &App, nodes: &[&Value], can_move: bool) -> Resu
         services.retain(|_, volumes| !volumes.is_subset(&copied));
         add(&mut all, &node, services);
     }
+    let mut text = list(&all, "lose the current files of their volumes on");
+    // Docker has no records.
+    let records = optional(app.unversioned().get_as::<Vec<SwarmVolume>>("/skep/v1/swarm-volumes").await)?.unwrap_or_default();
+    let unused = |node: &Value| {
+        let held =
+            records.iter().filter(|record| record.node_id == node["ID"] && record.services.is_empty() && !record.missing);
+        held.map(|record| &record.name).collect::<Vec<_>>()
+    };
+    for (node, volumes) in nodes.iter().map(|node| (node, unused(node))).filter(|(_, volumes)| !volumes.is_empty()) {
+        let host = node["Description"]["Hostname"].as_str().unwrap_or_default();
+        text += &format!("WARNING! These volumes of removed services have their current files on {host}:\n");
+        text.extend(volumes.iter().map(|volume| format!("  {volume}\n")));
+    }
     let movable = if can_move { first_volume(&all) } else { None };
     let advice = movable.map(|volume| format!("To keep them, first run for each: skep volume move {volume} NODE"));
-    Ok(list(&all, "lose the current files of their volumes on") + &advice.unwrap_or_default())
+    Ok(text + &advice.unwrap_or_default())
 }
 
 fn add(left: &mut Left, node: &str, services: BTreeMap<String, BTreeSet<String>>) {

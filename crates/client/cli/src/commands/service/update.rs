@@ -1,15 +1,21 @@
 //! `service update`, `rollback` and `scale`.
 
 use serde_json::{Value, json};
+use skep_own_api::plan::{StackBody, StackServiceBody};
+use skep_types::history::STACK_LABEL;
 
 use super::spec::{check_constraints, container, shared};
 use super::{find, lists, resolve, settings, wait_unless_detached};
 use crate::app::{App, Failure};
 use crate::client::{Client, escape, query};
+use crate::commands::stack::managed::ManagedDeploy;
+use crate::commands::up::address;
 use crate::grammar::Matches;
+use crate::objects::local_volumes;
 use crate::options::{put, refs, words};
 use crate::output::{print, warn};
 use crate::progress;
+use crate::terminal::require_consent;
 
 /// Applies the flags to a service spec, except those for networks, which must be looked up first.
 fn change(spec: &mut Value, matches: &Matches) -> Result<(), Failure> {
@@ -165,6 +171,26 @@ fn set_scale(spec: &mut Value, replicas: u64) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Asks the questions of `skep up` before a service of a stack gets tasks with new volumes. These may have backups.
+async fn ask_about_new_volumes(app: &App, matches: &Matches, old: &Value, new: &Value) -> Result<(), Failure> {
+    let [before, after] = [old, new].map(|spec| spec["Mode"]["Replicated"]["Replicas"].as_u64().unwrap_or(0));
+    let may_be_new = |volume: &&str| before == 0 || volume.contains("{{");
+    let has_new = after > before && local_volumes(&new["TaskTemplate"]).iter().any(may_be_new);
+    let Some(stack) = new["Labels"][STACK_LABEL].as_str() else { return Ok(()) };
+    // Docker's client does not ask.
+    if !has_new || matches.on("yes") || app.program == "docker" {
+        return Ok(());
+    }
+    let all = address::services(app.client().await?, stack).await?;
+    let keep = all.iter().filter_map(|service| service["Spec"]["Name"].as_str()).map(str::to_owned).collect();
+    let services = vec![StackServiceBody { spec: new.clone(), ..StackServiceBody::default() }];
+    let body = StackBody { services, keep, ..StackBody::default() };
+    match ManagedDeploy::of(app, stack).await?.plan_if_possible(&body).await? {
+        Some(plan) if !plan.questions.is_empty() => require_consent(false, &plan.questions.join("\n")),
+        _ => Ok(()),
+    }
+}
+
 pub(super) async fn scale(app: &App, matches: &Matches) -> Result<u8, Failure> {
     if matches.given("try") {
         return super::trial::trial(app, matches).await;
@@ -182,6 +208,7 @@ pub(super) async fn scale(app: &App, matches: &Matches) -> Result<u8, Failure> {
                 // It has this number already.
                 spec["Labels"][skep_types::stack::STOPPED_LABEL] = json!("0");
             }
+            ask_about_new_volumes(app, matches, &service["Spec"], &spec).await?;
             send(client, &service, &spec, &[], &[]).await?;
             // Autoscaling may keep its own number.
             let stored = if service["Scale"].is_object() { find(client, name).await?["Spec"].take() } else { spec };

@@ -107,7 +107,7 @@ impl<'a> ManagedDeploy<'a> {
     }
 
     /// Returns `None` for Docker.
-    pub(super) async fn plan_if_possible(&self, body: &StackBody) -> Result<Option<PlanView>, Failure> {
+    pub(crate) async fn plan_if_possible(&self, body: &StackBody) -> Result<Option<PlanView>, Failure> {
         match self.request("POST", "plan", Some(&json!(body))).await {
             Err(ClientError::Refused { reason: Some(Reason::NoSuchCall), .. }) => Ok(None),
             answer => self.parse(answer?).map(Some),

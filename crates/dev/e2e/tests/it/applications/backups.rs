@@ -312,3 +312,20 @@ fn swarm_has_target_key_and_zone_for_all_services() {
     let new = "service create --name new --mount src=new,dst=/d -l skep.backup=@daily busybox:1.28 sleep 9999";
     shop.skep(new).fails("skep protect --to");
 }
+
+#[test]
+fn scaling_asks_before_a_volume_with_backups_starts_empty() {
+    needs!();
+    let shop = Project::on(1);
+    let _ = shop.up(DATABASE, "").ok();
+    let _ = shop.inside("shop_db", "touch /d/row").ok();
+    shop.protect();
+    shop.await_why("Backup of shop_data: the last one");
+    for replicas in [0, 1, 0] {
+        let _ = shop.skep(&format!("service scale shop_db={replicas}")).ok();
+    }
+    wait("the removal", || that(shop.skep("volume rm --force shop_data").code == 0, "it is in use"));
+    wait("the end of its record", || that(shop.skep("volume ls --swarm -q").ok().is_empty(), "it is listed"));
+    shop.skep("service scale shop_db=1").fails("has a backup of it from");
+    let _ = shop.skep("service scale --yes shop_db=1").ok();
+}

@@ -98,6 +98,19 @@ fn drain_and_removal_see_the_volume_of_a_service_without_a_task() {
     assert_eq!(hash(&bed, other), file);
 }
 
+#[test]
+fn removal_of_a_lost_host_names_the_volume_of_a_removed_service() {
+    needs!();
+    let Some((bed, [home, _])) = hosts(&[]) else { return skip("needs the static busybox") };
+    let _ = hash(&bed, home);
+    let _ = skep(&bed, "service rm db").ok();
+    bed.power_off(home);
+    bed.await_text("manager", &format!("skep node inspect -f {{{{.Status.State}}}} {home}"), "down");
+    let removal = skep(&bed, &format!("host rm --lost {home}"));
+    let loss = format!("have their current files on {home}:\n  pg");
+    assert!(removal.code == 1 && format!("{}{}", removal.out, removal.err).contains(&loss), "{removal:?}");
+}
+
 /// Returns the time at which the file of the volume was created on a host.
 fn created(directory: PathBuf) -> Option<SystemTime> {
     std::fs::metadata(directory.join("file")).and_then(|file| file.created()).ok()
