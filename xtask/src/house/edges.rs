@@ -85,9 +85,9 @@ const MAY_USE_ALL: &[&str] = &["skep", "testkit", "e2e", "bench"];
 const NOT_SHIPPED: &[&str] = &["testkit", "e2e", "sim", "bench", "fuzz", "xtask"];
 /// Crates whose functions must return the same result for the same arguments.
 pub(super) const PURE: &[&str] = &["units", "options", "state", "plan", "task", "netplan", "dockerfile"];
-/// External crates that pure crates and `types` may use: data structures and encodings, without clocks, randomness or
+/// External crates that pure crates and `types` may use: data structures, encodings and digests, without clocks, randomness or
 /// I/O.
-const PURE_MAY_USE: &[&str] = &["serde", "compact_str", "thiserror", "imbl", "rmpv", "encoding_rs"];
+const PURE_MAY_USE: &[&str] = &["serde", "compact_str", "thiserror", "imbl", "rmpv", "encoding_rs", "sha2"];
 
 /// A crate of this workspace with its dependencies, without those of its tests.
 #[derive(Debug, Default)]

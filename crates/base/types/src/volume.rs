@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
 
 use crate::Time;
 use crate::spec::{ContainerSpec, Labels, Mount, MountKind};
@@ -24,6 +25,17 @@ const ON_DISK: [&str; 5] = ["", "none", "ext4", "xfs", "btrfs"];
 #[must_use]
 pub fn is_on_disk(driver: &str, kind: &str) -> bool {
     matches!(driver, "" | "local") && ON_DISK.contains(&kind)
+}
+
+/// Returns the part of a volume's name that stands for a path: its last component, and a hash that keeps different paths apart. It must
+/// never change, because deploys find their files by it.
+#[must_use]
+pub fn path_name(path: &str) -> String {
+    let path = path.trim_end_matches('/');
+    let last = path.rsplit('/').next().unwrap_or_default().chars().filter(char::is_ascii_alphanumeric).take(20);
+    let hash = Sha256::new().chain_update([0; 8]).chain_update(path).finalize();
+    let hash = u32::from_be_bytes([hash[0], hash[1], hash[2], hash[3]]);
+    format!("{}{hash:08x}", last.chain(['-']).collect::<String>().trim_start_matches('-'))
 }
 
 /// Returns the path of a node that the options of a volume make its content. `option` returns the value of one of them.
@@ -263,5 +275,10 @@ mod tests {
         assert_eq!(case("tmpfs", "tmpfs", "addr=nas"), (None, "tmpfs".into(), "addr=nas".into()));
         let f = Filesystem { options: "username=a,password=b,vers=3".into(), ..Filesystem::default() };
         assert_eq!(f.shown_options(), "username=a,password=********,vers=3");
+    }
+
+    #[test]
+    fn names_of_paths_are_those_of_earlier_releases() {
+        assert_eq!(path_name("/var/lib/data/"), "data-d9e2b48b");
     }
 }

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map as Json, Value as JsonValue};
 
 pub(crate) use objects::secret_digest;
-pub use objects::{path_name, swarm_name, version_name};
+pub use objects::{swarm_name, version_name};
 pub(crate) use settings::device;
 
 use crate::load::{FileReader, Project};

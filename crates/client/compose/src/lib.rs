@@ -46,7 +46,7 @@ mod yaml;
 
 pub use adapt::{BRACES_LABEL, escape_braces};
 pub use builds::ServiceBuild;
-pub use convert::{check_name, path_name, swarm_name, version_name};
+pub use convert::{check_name, swarm_name, version_name};
 pub use dependencies::{Condition, Dependency};
 pub use load::{FileInfo, FileReader, LoadOptions, Project, VariableFile, load, load_as_compose, with_variables};
 pub use preview::PREVIEW_FILE;

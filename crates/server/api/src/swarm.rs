@@ -2,6 +2,7 @@
 
 pub(crate) mod backup_json;
 pub(crate) mod cluster;
+mod image_volumes;
 pub(crate) mod membership;
 pub(crate) mod nodes;
 mod omitted;

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use skep_types::volume::path_name;
+
 use super::{mode, section, text};
-use crate::convert::path_name;
 use crate::node::{Value, YamlNode, mapping};
 use crate::report::ProblemReport;
 use crate::yaml::Budget;

@@ -31,15 +31,6 @@ pub fn version_name(name: &str, digest: &str) -> String {
     format!("{kept}_{short}")
 }
 
-/// Returns the part of a volume's name that stands for a path: its last component, and a hash that keeps different paths apart.
-#[must_use]
-pub fn path_name(path: &str) -> String {
-    let path = path.trim_end_matches('/');
-    let last = path.rsplit('/').next().unwrap_or_default().chars().filter(char::is_ascii_alphanumeric).take(20);
-    let hash: String = digest("", path.as_bytes(), 1).chars().take(SHORT).collect();
-    format!("{}{hash}", last.chain(['-']).collect::<String>().trim_start_matches('-'))
-}
-
 /// Returns the name in the swarm for the key of a service or network. Compose accepts any key, but this name is a label in DNS.
 #[must_use]
 pub fn swarm_name(stack: &str, key: &str) -> String {

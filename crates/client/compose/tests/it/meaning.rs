@@ -188,7 +188,7 @@ fn steps_before_the_start_are_jobs_with_the_new_image() {
     let task = &services[2].body["TaskTemplate"];
     assert_eq!(task["ContainerSpec"]["Args"], json!(["migrate", "now"]));
     assert_eq!(task["ContainerSpec"]["Env"], json!(["A=1", "B=2"]));
-    assert_eq!(task["ContainerSpec"]["Mounts"][0]["Source"], format!("app_web-{}-1", skep_compose::path_name("/d")));
+    assert_eq!(task["ContainerSpec"]["Mounts"][0]["Source"], format!("app_web-{}-1", skep_types::volume::path_name("/d")));
     assert_eq!(services[2].body["Labels"]["skep.userns"], "auto");
     assert_eq!(task["Networks"][0]["Aliases"], json!(["web-pre-start-1"]));
 }

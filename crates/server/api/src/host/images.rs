@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use skep_engine_api::{ImageStep, ImportParameters, Transfer};
 use skep_types::Time;
 use skep_types::control::Code;
-use skep_types::host::{ImageInfo, Removed};
+use skep_types::host::{ImageInfo, RegistryAuth, Removed};
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::disk_usage::shared_size;
@@ -393,16 +393,20 @@ pub(crate) async fn manifest(State(app): State<ApiState>, Path(name): Path<Strin
 /// - Request: no body; credentials of the registry in the header `X-Registry-Auth`
 /// - Response: an array of strings
 pub(crate) async fn volumes(State(app): State<ApiState>, Path(name): Path<String>, headers: HeaderMap) -> Handled {
+    Ok(Json(json!(volumes_in_registry(&app, &name, auth::credentials(&headers)).await?)).into_response())
+}
+
+pub(crate) async fn volumes_in_registry(app: &ApiState, name: &str, credentials: RegistryAuth) -> Handled<Vec<String>> {
     let unknown = || ApiError::invalid(format!("read the volumes of {name}: it has no image for Linux"));
-    let mut found = app.images.distribution(&name, auth::credentials(&headers)).await?;
+    let mut found = app.images.distribution(name, credentials.clone()).await?;
     if found.volumes.is_none() {
         let index: Value = serde_json::from_slice(&found.manifest).map_err(|_| unknown())?;
         let first = index["manifests"].as_array().into_iter().flatten().find(|image| image["platform"]["os"] == "linux");
         let digest = first.and_then(|image| image["digest"].as_str()).ok_or_else(unknown)?;
-        let reference = format!("{}@{digest}", name.split('@').next().unwrap_or(&name));
-        found = app.images.distribution(&reference, auth::credentials(&headers)).await?;
+        let reference = format!("{}@{digest}", name.split('@').next().unwrap_or(name));
+        found = app.images.distribution(&reference, credentials).await?;
     }
-    Ok(Json(json!(found.volumes.ok_or_else(unknown)?)).into_response())
+    found.volumes.ok_or_else(unknown)
 }
 
 #[cfg(test)]

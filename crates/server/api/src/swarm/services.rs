@@ -22,7 +22,7 @@ use skep_types::{NetworkId, ServiceId};
 use super::cluster::{unexpected, version};
 use super::paging::PageQuery;
 use super::settings_json::OwnFields;
-use super::{backup_json, omitted, scale_json, schedule_json, spec_read, spec_write, standby_json};
+use super::{backup_json, image_volumes, omitted, scale_json, schedule_json, spec_read, spec_write, standby_json};
 use crate::ApiState;
 use crate::body::{self, JsonBody};
 use crate::error::{ApiError, Handled};
@@ -335,12 +335,19 @@ async fn rollback_warnings(app: &ApiState, target: String) -> Option<Vec<String>
     warnings(app, &restored.spec, restored.id).await
 }
 
+/// Docker sends null instead of an empty list.
+fn joined(mut first: Vec<String>, others: Option<Vec<String>>) -> Option<Vec<String>> {
+    first.extend(others.into_iter().flatten());
+    (!first.is_empty()).then_some(first)
+}
+
 pub(crate) async fn create(State(app): State<ApiState>, headers: HeaderMap, body: JsonBody) -> Handled {
     let mut spec = read(&app, body).await?;
     spec.task.registry_auth = auth::header(&headers);
+    let added = image_volumes::add(&app, None, &mut spec).await;
     match app.cluster.call(ControlRequest::CreateService { spec: Box::new(spec.clone()) }).await? {
         ControlResponse::ServiceCreated { id } => {
-            let warnings = warnings(&app, &spec, id).await;
+            let warnings = joined(added, warnings(&app, &spec, id).await);
             Ok((StatusCode::CREATED, Json(json!({"ID": id, "Warnings": warnings}))).into_response())
         }
         other => Err(unexpected(&other)),
@@ -386,18 +393,17 @@ pub(crate) async fn update(
         other => return Err(ApiError::invalid(format!("unrecognized rollback option {other}"))),
     };
     let mut spec = read_update(&app, &target, body).await?;
+    let current = fetch(&app, ControlRequest::GetService { target: target.clone() }).await?;
+    let current = current.first().ok_or_else(|| missing(&target))?;
     spec.task.registry_auth = match auth::header(&headers) {
         Some(auth) => Some(auth),
-        None => {
-            let current = fetch(&app, ControlRequest::GetService { target: target.clone() }).await?;
-            let Some(current) = current.first() else { return Err(missing(&target)) };
-            kept_auth(current, query.registry_auth_from.as_deref().unwrap_or_default())?
-        }
+        None => kept_auth(current, query.registry_auth_from.as_deref().unwrap_or_default())?,
     };
+    let added = if rollback { Vec::new() } else { image_volumes::add(&app, Some(&current.spec), &mut spec).await };
     let request = ControlRequest::UpdateService { target: target.clone(), version, spec: Box::new(spec.clone()), rollback };
     app.cluster.call(request).await?;
     let warnings = if rollback { rollback_warnings(&app, target).await } else { warnings(&app, &spec, target).await };
-    Ok(Json(json!({"Warnings": warnings})).into_response())
+    Ok(Json(json!({"Warnings": joined(added, warnings)})).into_response())
 }
 
 pub(crate) async fn remove(State(app): State<ApiState>, Path(target): Path<String>) -> Handled {

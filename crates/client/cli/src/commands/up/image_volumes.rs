@@ -5,8 +5,9 @@ use std::path::Path;
 
 use futures_util::stream::{StreamExt, iter};
 use serde_json::{Value, json};
-use skep_compose::{PullPolicy, Stack, StackService, path_name};
+use skep_compose::{PullPolicy, Stack, StackService};
 use skep_types::stack::IMAGE_VOLUME_LABEL as DECLARED;
+use skep_types::volume::path_name;
 
 use super::mounts::{is_global, mounts};
 use super::start::DeployedServices;

@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 use skep_archive::local::with_slashes;
-use skep_compose::{Stack, StackService, path_name};
+use skep_compose::{Stack, StackService};
 use skep_types::path::{is_runtime, is_socket, is_system};
 use skep_types::stack::SHARED_PATHS_LABEL;
+use skep_types::volume::path_name;
 
 use super::pack::LocalPath;
 use super::text;

@@ -329,3 +329,31 @@ fn scaling_asks_before_a_volume_with_backups_starts_empty() {
     shop.skep("service scale shop_db=1").fails("has a backup of it from");
     let _ = shop.skep("service scale --yes shop_db=1").ok();
 }
+
+#[test]
+fn volume_of_an_image_outlasts_updates_by_any_client_once_the_swarm_is_protected() {
+    needs!();
+    let shop = Project::on(1);
+    shop.write("app/Dockerfile", "FROM busybox:1.28\nVOLUME /d\nSTOPSIGNAL KILL\nCMD [\"sleep\", \"9999\"]\n");
+    let _ = shop.skep("build -q -t db:1 app").ok();
+    let create = |name: &str| shop.skep(&format!("service create --quiet --no-resolve-image --name {name} db:1")).ok();
+    create("before");
+    shop.protect();
+    create("after");
+    let deploy = |version: u8| {
+        shop.write("stack.yaml", &format!("services: {{db: {{image: 'db:1', environment: [V={version}]}}}}"));
+        let file = shop.directory.join("stack.yaml");
+        shop.bed.d("manager", &format!("stack deploy --resolve-image never --detach=false -c {} shop", file.display())).ok()
+    };
+    deploy(1);
+    let services = ["before", "after", "shop_db"];
+    for service in services {
+        let _ = shop.inside(service, "touch /d/row").ok();
+    }
+    deploy(2);
+    for service in ["before", "after"] {
+        let _ = shop.bed.d("manager", &format!("service update --quiet --env-add V=2 {service}")).ok();
+    }
+    assert_eq!(services.map(|service| shop.inside(service, "echo $V $(ls /d)").ok()), ["2", "2 row", "2 row"]);
+    shop.await_why("Next backup at");
+}
