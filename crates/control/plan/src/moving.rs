@@ -19,7 +19,8 @@ use std::time::Duration;
 use skep_state::{ObjectKey, Op, Store, Transaction, VolumeChanges};
 use skep_types::moving::{ImageOrder, MoveStep, OrderState, PassGoal, VolumeAction, VolumeMove, VolumeReport};
 use skep_types::object::{Node, NodeState, Service, SlotKey, Task, TaskState, VolumeHome};
-use skep_types::spec::ServiceSpec;
+use skep_types::path::is_system;
+use skep_types::spec::{MountKind, ServiceSpec};
 use skep_types::stamp::{ClaimedFiles, VolumeClaim};
 use skep_types::volume_record::{Remedy, VolumeRecord};
 use skep_types::volume_set::VolumeSet;
@@ -401,11 +402,14 @@ fn failure(state: &VolumeMove, text: String) -> Verdict {
 }
 
 /// Binds a service that is bound to the node `from` to `to` instead.
-fn repin(store: &Store, service: &mut Service, from: NodeId, to: NodeId) -> Option<Op> {
+fn repin(store: &Store, service: &mut Service, (from, to): (NodeId, NodeId), is_restore: bool) -> Option<Op> {
     let (from, to) = (store.node(from)?, store.node(to)?);
     let edit = |spec: &mut ServiceSpec| {
-        let constraints = &mut spec.task.placement.constraints;
-        *constraints = repinned(constraints, from, to);
+        let moved = repinned(&spec.task.placement.constraints, from, to);
+        if is_restore && moved != spec.task.placement.constraints {
+            require_binds(spec);
+        }
+        spec.task.placement.constraints = moved;
     };
     Some(revise(service, edit))
 }
@@ -414,6 +418,12 @@ fn repin(store: &Store, service: &mut Service, from: NodeId, to: NodeId) -> Opti
 pub(crate) fn add_change(transaction: &mut Transaction, service: Service) {
     transaction.reads.push((ObjectKey::Service(service.id), service.meta.version));
     transaction.ops.push(Op::PutService(Box::new(service)));
+}
+
+/// Keeps the next node of a service from creating its bind mounts empty. They have neither a copy nor backups.
+pub(crate) fn require_binds(spec: &mut ServiceSpec) {
+    let binds = spec.task.container.mounts.iter_mut().filter(|mount| mount.kind == MountKind::Bind);
+    binds.filter(|mount| !is_system(mount.source.as_ref())).for_each(|mount| mount.bind.create_source = false);
 }
 
 /// Changes the spec of a service, also for a rollback. Its revision stays the same, so the planner replaces no other task.
@@ -483,7 +493,7 @@ pub fn change(store: &Store, set: &VolumeSet, verdict: Verdict, now: Time) -> Op
         let all = users.iter().map(|user| &user.service).chain(service(store, state));
         for old in all.map(|service| (service.id, service)).collect::<BTreeMap<_, _>>().into_values() {
             let mut service = Service::clone(old);
-            transaction.ops.extend(repin(store, &mut service, from, to));
+            transaction.ops.extend(repin(store, &mut service, (from, to), state.restore.is_some()));
             add_change(&mut transaction, service);
         }
     }

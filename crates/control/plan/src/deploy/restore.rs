@@ -26,7 +26,9 @@ use skep_units::text::brief;
 use super::operation::{apply_all, is_stopping, start};
 use super::{MAX_ERROR, ServiceWrite, ServiceWriter};
 use crate::constraint::{bound_to, fits_all};
+use crate::moving::require_binds;
 use crate::stack::{started, stopped, volumes_of};
+use crate::volume::is_held;
 
 /// Attempts for the same volumes. One fails whenever their node is down for some seconds.
 const MAX_ATTEMPTS: usize = 3;
@@ -264,9 +266,11 @@ fn follow_files(store: &Store, present: Option<&Service>, spec: &mut ServiceSpec
     let Some(constraint) = spec.task.placement.pin() else { return };
     let up = || store.nodes().filter(|node| node.state != NodeState::Down);
     let named = |constraint: &String| up().find(|node| fits_all(std::slice::from_ref(constraint), node));
-    let mut holders = on_node(&spec.task.container).filter_map(|name| store.node(store.volume(name)?.holder));
-    let holder = holders.find(|node| node.state != NodeState::Down);
+    let holder = on_node(&spec.task.container).find_map(|name| up().find(|node| is_held(store, name, node.id)));
     if let Some(node) = holder.or_else(|| named(constraint)).or_else(|| named(present?.spec.task.placement.pin()?)) {
+        if !fits_all(&spec.task.placement.constraints, node) {
+            require_binds(spec);
+        }
         spec.task.placement.constraints = bound_to(&spec.task.placement.constraints, node);
     }
 }

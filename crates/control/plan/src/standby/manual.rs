@@ -10,12 +10,11 @@ use skep_options::volume::slot_volumes;
 use skep_state::{Op, Store};
 use skep_types::ServiceId;
 use skep_types::object::{Node, Service, Task};
-use skep_types::path::is_system;
-use skep_types::spec::{MountKind, ServiceSpec};
+use skep_types::spec::ServiceSpec;
 use skep_types::standby::{Standby, StandbyStep};
 
 use crate::constraint::{admits, bound_to, fits_all};
-use crate::moving::revise;
+use crate::moving::{require_binds, revise};
 use crate::sets::Users;
 use crate::volume::User;
 
@@ -84,13 +83,11 @@ pub fn for_nodes(standby: &Standby) -> Standby {
     Standby { step: if is_unleased { StandbyStep::Outdated } else { standby.step }, ..standby.clone() }
 }
 
-/// Ties a service to the node that has taken over at a user's request. Its bind mounts have no copy, so the node must not create them
-/// empty. `None` if the service was not tied.
+/// Ties a service to the node that has taken over at a user's request. `None` if the service was not tied.
 pub(super) fn tie_to(service: &mut Service, node: &Node) -> Option<Op> {
     let edit = |spec: &mut ServiceSpec| {
         spec.task.placement.constraints = bound_to(&spec.task.placement.constraints, node);
-        let binds = spec.task.container.mounts.iter_mut().filter(|mount| mount.kind == MountKind::Bind);
-        binds.filter(|mount| !is_system(mount.source.as_ref())).for_each(|mount| mount.bind.create_source = false);
+        require_binds(spec);
     };
     (service.tie().is_some() || service.spec.task.placement.pin().is_some()).then(|| revise(service, edit))
 }

@@ -160,3 +160,21 @@ fn another_backup_than_the_confirmed_one_is_not_installed() {
     assert_eq!(restore::target_order(&r.state(), &complete(4)), None);
     assert_eq!(r.decide(&complete(4)), Verdict::Cancel("the chosen backup was deleted meanwhile".into()));
 }
+
+#[test]
+fn restore_on_another_node_creates_no_empty_bind_mount() {
+    let mut r = Restoring::new();
+    let (from, to) = (r.holder, r.holder % 3 + 1);
+    r.w.update(|spec| {
+        let mut bind = Mount { kind: MountKind::Bind, source: "/srv/media".into(), target: "/m".into(), ..Mount::default() };
+        bind.bind.create_source = true;
+        spec.task.container.mounts.push(bind);
+        spec.task.placement.constraints = vec![Placement::tie_to(NodeId(from))];
+    });
+    r.w.pass(60);
+    r.begin(to);
+    r.w.edit_sets(|set| set.volume_move.as_mut().unwrap().repin = true);
+    r.reach(MoveStep::Switched);
+    let task = &r.w.store.service(S).unwrap().spec.task;
+    assert_eq!((task.placement.tie(), task.container.mounts[1].bind.create_source), (Some(NodeId(to)), false));
+}
