@@ -23,11 +23,13 @@ fn is_mounted(spec: &ServiceSpec, path: &str) -> bool {
     spec.task.container.mounts.iter().any(|mount| Path::new(&mount.target) == Path::new(path))
 }
 
-/// Gives a spec the named volumes of its image, and returns a warning for each new one. `old` is the spec that it replaces.
+/// Gives a spec the named volumes of its image, and returns a warning for each one that it lacked. `old` is the spec that it replaces.
 pub(super) async fn add(app: &ApiState, old: Option<&ServiceSpec>, spec: &mut ServiceSpec) -> Vec<String> {
-    // A stack file does not have these mounts.
+    // A stack file does not have these mounts, which looks the same as `--mount-rm`.
+    let mut warnings = Vec::new();
     for mount in old.into_iter().flat_map(|old| &old.task.container.mounts) {
         if mount.volume_labels.contains_key(IMAGE_VOLUME_LABEL) && !is_mounted(spec, &mount.target) {
+            warnings.push(format!("{} stays in {}: to give up its files, mount a tmpfs there", mount.target, mount.source));
             spec.task.container.mounts.push(mount.clone());
         }
     }
@@ -36,14 +38,15 @@ pub(super) async fn add(app: &ApiState, old: Option<&ServiceSpec>, spec: &mut Se
     let is_new = old.is_none_or(|old| old.task.container.image != image);
     let is_declined = spec.mode.is_job() || backup::is_off(&spec.labels) || spec.labels.contains_key(EXPIRES);
     if !is_new || is_declined || is_program(&image) || !is_protected(app).await {
-        return Vec::new();
+        return warnings;
     }
     match look_up(app, spec).await {
-        Ok(paths) => paths.iter().filter_map(|path| mount(spec, path.trim_end_matches('/'))).collect(),
+        Ok(paths) => warnings.extend(paths.iter().filter_map(|path| mount(spec, path.trim_end_matches('/')))),
         Err(cause) => {
-            vec![format!("image {image} cannot be read, so each new task loses the files in a VOLUME of it: {cause}")]
+            warnings.push(format!("image {image} cannot be read, so each new task loses the files in a VOLUME of it: {cause}"));
         }
     }
+    warnings
 }
 
 async fn is_protected(app: &ApiState) -> bool {
