@@ -34,8 +34,10 @@ pub fn all(store: &Store) -> Vec<Arc<VolumeSet>> {
             slot: store.own_files(service, slot),
             ..VolumeSet::default()
         };
-        let slots = standby::slots(store, service).into_iter().filter(|slot| store.sets_of_slot(service, *slot).is_empty());
-        slots.map(new).map(Arc::new).collect::<Vec<_>>()
+        let is_stored =
+            |(slot, new): &(u64, VolumeSet)| store.sets_of_slot(service, *slot).iter().any(|set| set.slot == new.slot);
+        let all = standby::slots(store, service).into_iter().map(|slot| (slot, new(slot)));
+        all.filter(|one| !is_stored(one)).map(|(_, new)| Arc::new(new)).collect::<Vec<_>>()
     };
     store.sets().cloned().chain(store.with_standbys().flat_map(missing)).collect()
 }

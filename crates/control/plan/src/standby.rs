@@ -390,7 +390,7 @@ pub(crate) fn begin(store: &Store, set: &VolumeSet, now: Time, ids: &mut dyn FnM
         accepted_age: None,
         is_manual: false,
     };
-    if must_give_way(store, &users, &standby) {
+    if is_void(store, set, &users, &standby) || must_give_way(store, &users, &standby) {
         return None;
     }
     let is_manual = manual::cause(store, &users, &standby, None).is_some();

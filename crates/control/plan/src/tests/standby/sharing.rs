@@ -213,3 +213,25 @@ fn service_that_waits_for_volumes_on_two_nodes_prevents_no_standby() {
     w.follow(&StandbyReports::new());
     assert_eq!(w.copied(), [["logs"], ["pg"]]);
 }
+
+#[test]
+fn service_with_one_volume_of_its_own_keeps_one_standby() {
+    let mut w = Testbed::linked();
+    let old = w.standby();
+    w.write([S, OTHER].map(Op::DeleteService).into());
+    let mut changes = skep_state::VolumeChanges::new(&w.store);
+    let holder = (1..=3).map(NodeId).find(|node| ![old.primary, old.node].contains(node)).unwrap();
+    changes.put(skep_types::volume_record::VolumeRecord {
+        holder,
+        apart: [LINK].into(),
+        ..w.store.volume("logs").unwrap().clone()
+    });
+    let mut transaction = Transaction::new(w.now, vec![], vec![]);
+    changes.add_to(&mut transaction);
+    w.commit(transaction);
+    w.pass(60);
+    (0..3).for_each(|_| w.follow(&StandbyReports::new()));
+    let first = w.standbys();
+    w.follow(&StandbyReports::new());
+    assert_eq!((w.copied(), w.standbys()), (vec![old.volumes], first));
+}
