@@ -43,6 +43,8 @@ pub struct CopyPolicy {
     pub settings: StandbySettings,
     /// Names of the services that have made the request.
     pub services: BTreeSet<String>,
+    /// The constraints of the first of them, except those that name its node. They still decide which nodes may have a copy.
+    pub constraints: Vec<String>,
     /// Only the settings of the swarm have made it, and no label.
     pub is_given: bool,
 }

@@ -24,6 +24,7 @@ use skep_types::volume_set::VolumeSet;
 use skep_types::{MoveId, NodeId, Time, backup};
 use skep_units::text::brief;
 
+use crate::constraint::fits_all;
 use crate::moving::{add_change, desired_task, image_order, in_progress, installed, name};
 use crate::placement::{can_run, lack_of_room, lasting_refusal, unfit_user};
 use crate::protection::has_previous_manager;
@@ -273,13 +274,15 @@ fn choose(store: &Store, set: &VolumeSet, source: &Source<'_>) -> Option<NodeId>
     store.standbys().for_each(|(_, standby)| *copies.entry(standby.node).or_default() += 1);
     let ((names, ties), primary) = (volumes(store, set, source), source.node);
     let service = source.user.map(|user| &*user.service);
+    let constraints = set.policy.as_ref().map_or(&[][..], |policy| &policy.constraints);
     let home = directory::home(store, &names, primary).map(|node| node.id);
     let is_suitable = |node: &&Arc<Node>| {
         node.id != primary
             && node.addr.is_some()
             && node.description.disk().is_writable()
             && node.has_working_disks(&names)
-            && service.map_or(node.accepts_tasks(), |service| could_run(store, service, node))
+            && service
+                .map_or_else(|| node.accepts_tasks() && fits_all(constraints, node), |service| could_run(store, service, node))
             && !holds_any(store, node.id, &names)
             && !names.iter().any(|name| volume::has_unrelated_files(store, node, name))
     };

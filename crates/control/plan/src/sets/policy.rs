@@ -3,7 +3,8 @@
 use skep_options::protect::Settings;
 use skep_options::standby::{COPIES, FREEZE, MAX_AGE, is_requested};
 use skep_state::Store;
-use skep_types::object::Service;
+use skep_types::object::{NodeState, Service};
+use skep_types::spec::Placement;
 use skep_types::standby::{CopyTimes, StandbySettings};
 use skep_types::volume_set::{CopyPolicy, VolumeSet};
 
@@ -11,7 +12,11 @@ use super::Users;
 
 /// Returns the policy that a set should have. `None` if it should have no standby.
 pub(crate) fn resolve(store: &Store, set: &VolumeSet, users: &Users) -> Option<CopyPolicy> {
-    requested(store, users).or_else(|| set.policy.clone().filter(|policy| !is_withdrawn(store, set, users, policy)))
+    // While its holder is away, the copy may be all that is left of the files.
+    let is_ready = |node| store.node(node).is_some_and(|node| node.state == NodeState::Ready);
+    let is_only_copy = set.standby.as_ref().is_some_and(|standby| !is_ready(standby.primary));
+    requested(store, users)
+        .or_else(|| set.policy.clone().filter(|policy| is_only_copy || !is_withdrawn(store, set, users, policy)))
 }
 
 /// Returns the policy that suits all users: the shortest interval, so that none loses more than it was told, and the lowest limits among
@@ -26,6 +31,16 @@ fn requested(store: &Store, users: &Users) -> Option<CopyPolicy> {
     Some(CopyPolicy {
         settings: StandbySettings { times: CopyTimes { interval, ..frozen.times }, max_age: aged.max_age },
         services: services().map(|service| service.spec.name.clone()).collect(),
+        constraints: services()
+            .next()?
+            .spec
+            .task
+            .placement
+            .constraints
+            .iter()
+            .filter(|one| !Placement::names_node(one))
+            .cloned()
+            .collect(),
         is_given: !services().any(|service| is_requested(&service.spec.labels)),
     })
 }

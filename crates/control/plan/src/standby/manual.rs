@@ -30,6 +30,7 @@ pub(crate) fn cause(store: &Store, users: &Users, standby: &Standby, reader: Opt
         return Some(match users.requesting().find(|user| Some(user.service.id) == reader).or(users.first()) {
             Some(user) if user.service.spec.mode.is_stopped() => format!("{} is stopped", user.service.spec.name),
             Some(user) => format!("{} was scaled down", user.service.spec.name),
+            None if users.all().next().is_some() => "no service requests a failover".to_owned(),
             None => "its services were removed".to_owned(),
         });
     }

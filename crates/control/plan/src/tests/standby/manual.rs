@@ -225,9 +225,11 @@ fn end_of_the_protection_ends_the_standby_of_a_removed_service() {
     let mut w = Testbed::tied();
     w.report_files("pg");
     w.remove(S);
-    assert_eq!(w.standbys().len(), 1);
     w.write(vec![Op::PutCluster(Box::new(cluster()))]);
-    w.follow(&StandbyReports::new());
+    // It is the only copy as long as the holder is down.
+    w.mark(NodeId(1), NodeState::Down);
+    assert_eq!(w.standbys().len(), 1);
+    w.mark(NodeId(1), NodeState::Ready);
     assert_eq!(w.standbys(), []);
 }
 

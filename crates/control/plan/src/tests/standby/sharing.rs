@@ -235,3 +235,15 @@ fn service_with_one_volume_of_its_own_keeps_one_standby() {
     w.follow(&StandbyReports::new());
     assert_eq!((w.copied(), w.standbys()), (vec![old.volumes], first));
 }
+
+#[test]
+fn constraints_of_a_removed_service_still_limit_its_copies() {
+    let mut w = Testbed::protected_with(3, |spec| spec.task.placement.constraints = vec!["node.hostname!=host3".into()]);
+    let old = w.standby();
+    w.report_files("pg");
+    w.remove(S);
+    w.mark(old.node, NodeState::Down);
+    w.pass(601);
+    (0..2).for_each(|_| w.follow(&StandbyReports::new()));
+    assert_eq!(w.standby().id, old.id);
+}
