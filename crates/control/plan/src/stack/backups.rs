@@ -12,7 +12,7 @@ use skep_types::volume_record::{MAX_SLOT, slot_name, slot_numbers};
 
 use crate::protection;
 use crate::standby::is_keeper;
-use crate::volume::has_files;
+use crate::volume;
 
 /// The volumes of a service that no node has. Their backups may be all that is left of an earlier swarm.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,11 +65,9 @@ fn groups<'a>(specs: impl Iterator<Item = &'a ServiceSpec>) -> Vec<BTreeSet<usiz
 /// Returns the volumes with backups that a plan creates, or gives a directory without files.
 #[must_use]
 pub fn new_volumes(store: &Store, plan: &StackPlan) -> Vec<NewVolumes> {
-    let is_new =
-        |name: &String| store.volume(name).is_none() && !store.nodes_with_volume(name).any(|(_, volume)| has_files(&volume));
     let starts_empty = |name: &String| {
         let directory = plan.directories.iter().find(|directory| directory.volume == *name);
-        directory.map_or_else(|| is_new(name), |directory| !directory.has_files)
+        directory.map_or_else(|| volume::starts_empty(store, name), |directory| !directory.has_files)
     };
     let is_affected = |service: &&ServicePlan| service.action != ServiceAction::Keep || !plan.directories.is_empty();
     let backups = |spec: &ServiceSpec| {

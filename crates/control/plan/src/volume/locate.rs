@@ -134,6 +134,16 @@ pub(super) fn search(store: &Store, name: &str, home: Option<NodeId>, constraint
     }
 }
 
+/// True if the next task of a volume gets no files. The old copies of one that a user has removed do not count.
+pub(crate) fn starts_empty(store: &Store, name: &str) -> bool {
+    let mut with_files = store.nodes_with_volume(name).filter(|(_, volume)| has_files(volume));
+    store.volume(name).is_none()
+        && match search(store, name, None, &[]) {
+            Location::At(chosen) => with_files.all(|(node, _)| node.id != chosen),
+            _ => with_files.next().is_none(),
+        }
+}
+
 /// Compares a record with the stamps of other nodes. They are newer if the managers' tables were restored from a backup.
 fn check(store: &Store, record: &VolumeRecord) -> Location {
     let name = &record.claim.name;

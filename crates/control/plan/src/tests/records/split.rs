@@ -175,3 +175,12 @@ fn files_of_a_second_replica_never_become_the_recorded_ones() {
         assert_eq!((swarm.place(S), swarm.0.store.volume("pg")), (home, Some(&record)), "{counts:?}");
     }
 }
+
+#[test]
+fn old_copy_does_not_hide_that_a_removed_volume_starts_empty() {
+    let mut swarm = Swarm::new(2);
+    swarm.set(1, "pg", files(7, 1));
+    assert!(!volume::starts_empty(&swarm.0.store, "pg"));
+    swarm.set(2, "pg", NodeVolume { discarded: files(7, 2).files, ..NodeVolume::default() });
+    assert!(volume::starts_empty(&swarm.0.store, "pg"));
+}
