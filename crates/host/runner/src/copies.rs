@@ -3,7 +3,7 @@
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt, fchown};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use skep_types::NodeId;
@@ -45,7 +45,8 @@ impl FileCopies {
 
     /// Lets a container on this node mount the copies. Fails with the file whose copy has not arrived.
     pub(crate) fn mount(&self, container: &mut ContainerSpec, node: Option<NodeId>) -> Result<(), CopiedFile> {
-        let files: Vec<CopiedFile> = container.copied_files().filter(|file| Some(file.node) != node).collect();
+        let is_here = |file: &CopiedFile| Some(file.node) == node && Path::new(&file.path).exists();
+        let files: Vec<CopiedFile> = container.copied_files().filter(|file| !is_here(file)).collect();
         for file in files {
             let copy = self.path(&file.name());
             if !copy.exists() {
@@ -55,5 +56,41 @@ impl FileCopies {
             binds.filter(|mount| mount.source == file.path).for_each(|mount| mount.source = copy.display().to_string());
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use std::os::unix::fs::MetadataExt;
+
+    use skep_types::spec::Mount;
+
+    use super::*;
+
+    #[test]
+    fn node_of_a_file_mounts_the_copy_while_the_file_is_missing() {
+        let dir = tempfile::tempdir().unwrap();
+        let copies = FileCopies(dir.path().join("copies"));
+        let file = CopiedFile { node: NodeId(1), path: dir.path().join("key").display().to_string() };
+        copies
+            .write(
+                &file.name(),
+                &FileContent {
+                    uid: dir.path().metadata().unwrap().uid(),
+                    gid: dir.path().metadata().unwrap().gid(),
+                    ..FileContent::default()
+                },
+            )
+            .unwrap();
+        let mounted = || {
+            let mounts = vec![Mount { kind: MountKind::Bind, read_only: true, source: file.path.clone(), ..Mount::default() }];
+            let mut container = ContainerSpec { mounts, labels: [file.label()].into(), ..ContainerSpec::default() };
+            copies.mount(&mut container, Some(file.node)).unwrap();
+            PathBuf::from(container.mounts.remove(0).source)
+        };
+        assert_eq!(mounted(), copies.path(&file.name()));
+        fs::write(&file.path, "key").unwrap();
+        assert_eq!(mounted(), Path::new(&file.path));
     }
 }

@@ -36,7 +36,7 @@ pub(crate) fn files_of_node(store: &Store, node: NodeId) -> NeededFiles {
     let unfinished = store.tasks_of_node(node).filter(|t| is_assigned(t) && !t.status.state.is_terminal());
     for t in unfinished {
         let Some(spec) = store.revision(t.service, t.revision) else { continue };
-        let copies = spec.container.copied_files().filter(|file| file.node != node);
+        let copies = spec.container.copied_files();
         out.kept.extend(copies.filter_map(|file| Some(store.file_by_name(FileKind::Secret, &file.name())?.id)));
         for id in spec.container.files.iter().map(|f| f.id) {
             match store.file(id).map(|f| f.spec.driver.is_some()) {
