@@ -54,36 +54,38 @@ fn replicas(service: &Value) -> String {
 }
 
 /// Range of consecutive ports with the same protocol: first and last target port, first and last published port.
-type Run = ((u64, u64), (u64, u64), String);
+type Run<'a> = ((u64, u64), (u64, u64), (&'a str, &'a str));
 
 /// Formats the ports of the routing mesh: `*:80-82->80-82/tcp, *:53->53/udp`.
 pub(super) fn ports(service: &Value) -> String {
-    let mut all: Vec<(u64, u64, String)> = service["Endpoint"]["Ports"]
+    let mut all: Vec<(u64, u64, (&str, &str))> = service["Endpoint"]["Ports"]
         .as_array()
         .into_iter()
         .flatten()
         .filter(|p| p["PublishMode"] != "host")
         .map(|p| {
             let number = |k: &str| p[k].as_u64().unwrap_or(0);
-            (number("TargetPort"), number("PublishedPort"), p["Protocol"].as_str().unwrap_or("tcp").to_owned())
+            (
+                number("TargetPort"),
+                number("PublishedPort"),
+                (p["Protocol"].as_str().unwrap_or("tcp"), p["HostIP"].as_str().unwrap_or("*")),
+            )
         })
         .collect();
     all.sort_by(|a, b| (&a.2, a.0, a.1).cmp(&(&b.2, b.0, b.1)));
-    let mut runs: Vec<Run> = Vec::new();
-    for (target, published, protocol) in all {
+    let mut runs: Vec<Run<'_>> = Vec::new();
+    for (target, published, socket) in all {
         match runs.last_mut() {
-            Some(((_, last_t), (_, last_p), same))
-                if *same == protocol && *last_t + 1 == target && *last_p + 1 == published =>
-            {
+            Some(((_, last_t), (_, last_p), same)) if *same == socket && *last_t + 1 == target && *last_p + 1 == published => {
                 *last_t = target;
                 *last_p = published;
             }
-            _ => runs.push(((target, target), (published, published), protocol)),
+            _ => runs.push(((target, target), (published, published), socket)),
         }
     }
     let span = |(a, b): (u64, u64)| if a == b { a.to_string() } else { format!("{a}-{b}") };
     let shown: Vec<String> =
-        runs.into_iter().map(|(t, p, protocol)| format!("*:{}->{}/{protocol}", span(p), span(t))).collect();
+        runs.into_iter().map(|(t, p, (protocol, address))| format!("{address}:{}->{}/{protocol}", span(p), span(t))).collect();
     shown.join(", ")
 }
 

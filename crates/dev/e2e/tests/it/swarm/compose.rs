@@ -283,6 +283,7 @@ fn keys_have_their_effect_or_stop_the_deploy() {
     assert!(!laptop.inside("alone.1", "cat /proc/net/dev").ok().contains("eth"));
     assert!(laptop.skep("service inspect --format {{.Spec.Labels}} shop_client").ok().contains("skep.volume.wait:5m"));
     assert_eq!(on(&laptop.bed, "manager", "curl -sS http://127.0.0.1:15432/").ok(), "private");
+    assert!(laptop.skep("service ls").ok().contains("127.0.0.1:15432->"));
     for host in HOSTS {
         assert!(web::get(&laptop.bed.address(host), 15432).is_err(), "{host}");
     }
