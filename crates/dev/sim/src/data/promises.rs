@@ -21,7 +21,7 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// The holder and the generation of each volume.
 type Places = [Option<(NodeId, u64)>; VOLUMES.len()];
 
-/// What the checks remember between two ticks.
+/// The state of the checks between two ticks.
 #[derive(Debug, Default)]
 pub(super) struct Promises {
     /// The database has requested a standby when it last existed.
