@@ -1,11 +1,11 @@
 //! Small files of one node that tasks read on any node.
 //!
 //! ```text
-//! the file ── the leader reads it ──► a hidden secret ── dispatcher ──► a copy on each other node with a task
+//! the file ── the leader reads it ──► a hidden secret ── dispatcher ──► a copy on each node with a task
 //! ```
 //!
-//! The spec keeps its read-only bind mount, and a label of the container names the node. There, tasks mount the file itself. Elsewhere, they
-//! mount the copy, which is rewritten in place. So a program sees the same on each node, and no change restarts it.
+//! The spec keeps its read-only bind mount, and a label of the container names the node. There, tasks mount the file itself if it exists.
+//! Other tasks mount the copy, which is rewritten in place, so that they see a change without a restart.
 
 use std::hash::Hasher;
 

@@ -19,7 +19,7 @@ use skep_types::reason::Wait;
 use skep_types::volume_record::Remedy;
 use skep_types::{NodeId, ServiceId, TaskId, Time};
 
-use crate::{Dirty, Due, placement, plan, standby, volume};
+use crate::{Dirty, Due, placement, plan, standby};
 pub use idle::idle_slots;
 pub use standbys::standbys_of;
 
@@ -302,7 +302,7 @@ impl Simulation {
             let names = self
                 .tables
                 .service(task.service)
-                .map(|service| volume::names(&self.tables, service, task.slot))
+                .map(|service| self.tables.volume_names(service, task.slot))
                 .unwrap_or_default();
             task.fails_over = !names.is_empty() && names.is_subset(&self.saved);
         }

@@ -151,7 +151,7 @@ pub fn begin(store: &Store, state: VolumeMove, now: Time) -> Transaction {
 
 /// Returns the volumes of a move that have records. Tasks with their own files under a shared name move without them.
 fn recorded(store: &Store, state: &VolumeMove) -> Ties {
-    let own = service(store, state).map(|service| volume::names(store, service, state.slot));
+    let own = service(store, state).map(|service| store.volume_names(service, state.slot));
     let applies = |name: &&String| own.as_ref().is_none_or(|own| own.contains(*name)) && store.volume(name).is_some();
     volume::tied(store, state.volumes.iter().filter(applies).cloned())
 }
@@ -255,7 +255,7 @@ pub fn desired_task<'a>(store: &'a Store, service: &Service, slot: u64) -> Optio
 /// Returns a slot and all others that move with its volumes.
 #[must_use]
 pub fn moved_users(store: &Store, service: &Arc<Service>, slot: u64) -> Vec<User> {
-    let users = volume::tied(store, volume::names(store, service, slot)).users;
+    let users = volume::tied(store, store.volume_names(service, slot)).users;
     if users.is_empty() { volume::with_group(store, User { service: Arc::clone(service), slot }) } else { users }
 }
 
@@ -356,7 +356,7 @@ pub fn judge(store: &Store, state: &VolumeMove, reports: &Reports, now: Time) ->
             let is_lost = |name: &String| {
                 !state.volumes.contains(name) && store.volume(name).is_some_and(|record| volume::is_missing(store, record))
             };
-            let has_lost = || volume::names(store, service, state.slot).iter().any(is_lost);
+            let has_lost = || store.volume_names(service, state.slot).iter().any(is_lost);
             let is_over = next.is_none_or(|task| runs(task) || (task.node.is_none() && is_split(task)) || has_lost());
             return if is_over { Verdict::Enter(MoveStep::Done) } else { Verdict::Wait };
         }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use skep_options::volume::slot_volumes;
 use skep_state::{Store, Transaction};
-use skep_types::object::{Service, Version};
+use skep_types::object::Service;
 use skep_types::volume_set::VolumeSet;
 use skep_types::{SetId, Time};
 
@@ -29,15 +29,13 @@ const RESULT: Duration = Duration::from_secs(60);
 #[must_use]
 pub fn all(store: &Store) -> Vec<Arc<VolumeSet>> {
     let missing = |service: &Arc<Service>| {
-        let new = |slot| VolumeSet {
-            volumes: slot_volumes(service, slot),
-            slot: store.own_files(service, slot),
-            ..VolumeSet::default()
+        let new = |slot| {
+            let own = store.own_files(service, slot);
+            let is_stored = store.sets_of_slot(service, slot).iter().any(|set| set.slot == own);
+            (!is_stored)
+                .then(|| Arc::new(VolumeSet { volumes: slot_volumes(service, slot), slot: own, ..VolumeSet::default() }))
         };
-        let is_stored =
-            |(slot, new): &(u64, VolumeSet)| store.sets_of_slot(service, *slot).iter().any(|set| set.slot == new.slot);
-        let all = standby::slots(store, service).into_iter().map(|slot| (slot, new(slot)));
-        all.filter(|one| !is_stored(one)).map(|(_, new)| Arc::new(new)).collect::<Vec<_>>()
+        standby::slots(store, service).into_iter().filter_map(new).collect::<Vec<_>>()
     };
     store.sets().cloned().chain(store.with_standbys().flat_map(missing)).collect()
 }
@@ -46,7 +44,7 @@ pub fn all(store: &Store) -> Vec<Arc<VolumeSet>> {
 fn has_files(store: &Store, set: &VolumeSet, users: &Users) -> bool {
     match set.slot {
         Some((id, slot)) => store.service(id).is_some_and(|service| store.own_files(service, slot).is_some()),
-        None => set.volumes.iter().any(|name| store.volume(name).is_some()) || users.active().next().is_some(),
+        None => set.volumes.iter().any(|name| store.volume(name).is_some()) || !users.is_idle(),
     }
 }
 
@@ -60,8 +58,8 @@ pub fn reconcile(
     ids: &mut dyn FnMut() -> u128,
 ) -> Option<Transaction> {
     let is_taken = |name: &String| store.sets_with(name).any(|other| other.slot == known.slot);
-    let is_new = known.meta.version == Version(0) && !known.volumes.iter().any(is_taken);
-    let old = if is_new && known.id == SetId(0) { known } else { store.set(known.id)? };
+    let is_new = known.id == SetId(0) && !known.volumes.iter().any(is_taken);
+    let old = if is_new { known } else { store.set(known.id)? };
     let users = Users::of(store, old);
     let has_files = has_files(store, old, &users);
     let mut set = VolumeSet { policy: policy::resolve(store, old, &users).filter(|_policy| has_files), ..old.clone() };
@@ -81,12 +79,16 @@ pub fn reconcile(
             set.standby = standby::begin(store, &set, now, ids);
         }
     }
-    // The previous release can store nothing else.
-    let is_same = if has_previous_manager(store) { set.standby == old.standby } else { set == *old };
+    let is_mixed = has_previous_manager(store);
+    // The previous release stores no policy.
+    let is_same = if is_mixed { set.standby == old.standby } else { set == *old };
     let has_history = has_files && (set.volume_move.is_some() || !set.failovers.is_empty());
     let has_result = set.volume_move.as_ref().is_some_and(|state| !state.is_confirmed || now.since(state.since) < RESULT);
-    if set.policy.is_some() || has_history || has_result || has_previous_manager(store) {
-        (!is_same).then(|| transaction.put_set(set))?;
+    if set.policy.is_some() || has_history || has_result || is_mixed {
+        if is_same {
+            return None;
+        }
+        transaction.put_set(set);
     } else {
         transaction.delete_set(store.set(set.id)?);
     }

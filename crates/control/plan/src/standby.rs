@@ -335,7 +335,7 @@ fn is_void(store: &Store, set: &VolumeSet, users: &Users, standby: &Standby) -> 
 fn must_give_way(store: &Store, users: &Users, standby: &Standby) -> bool {
     let others = || store.standbys().map(|(_, other)| other).filter(|other| other.id != standby.id);
     let is_full = |node: NodeId| others().filter(|other| [other.primary, other.node].contains(&node)).count() >= MAX_DUTIES;
-    users.active().next().is_none() && (is_full(standby.primary) || is_full(standby.node))
+    users.is_idle() && (is_full(standby.primary) || is_full(standby.node))
 }
 
 /// True if a standby is void, or a better one can begin. It stays as long as no other copy can be made.
@@ -445,7 +445,7 @@ fn switch(store: &Store, set: &mut VolumeSet, users: &Users, standby: &Standby, 
         changes.put(installed(store, record, standby.id, to, now));
     }
     changes.add_to(transaction);
-    // The records lead all tasks there. A home also does without them, and must not be chosen for volumes that stay behind.
+    // The records lead all tasks there. A home works even without records, so only a user whose volumes all move gets one.
     let has_all = |user: &&User| slot_volumes(&user.service, user.slot).iter().all(|name| standby.volumes.contains(name));
     let first = users.requesting().find(has_all);
     let services: BTreeMap<_, _> = users.all().map(|user| (user.service.id, &user.service)).collect();

@@ -37,7 +37,7 @@ pub(crate) use records::{adopt, claim, disputed_by, follow_reports, forget_left,
 pub(crate) use restored::{absent_nodes, has_newest, is_absent, is_unconfirmed};
 pub use restored::{moved_since_backup, open_choices, open_choices_for_previous, restored_at};
 pub(crate) use returned::follow_return;
-pub use ties::{Ties, User, is_namesake, names, needed_on, tied, users};
+pub use ties::{Ties, User, is_namesake, needed_on, tied, users};
 pub(crate) use ties::{is_held, names_of, wait, with_group};
 
 pub(crate) fn has_volumes(service: &Service) -> bool {

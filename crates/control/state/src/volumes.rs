@@ -104,6 +104,12 @@ impl Store {
         self.names_in(service, &service.spec.task.container, slot)
     }
 
+    /// Like [`Store::volume_names`], for all [`Store::volume_slots`] of a service.
+    #[must_use]
+    pub fn all_volume_names(&self, service: &Service) -> BTreeSet<String> {
+        self.volume_slots(service).into_iter().flat_map(|slot| self.volume_names(service, slot)).collect()
+    }
+
     /// Returns the slot if it has its own files under one of its names, to which no record applies.
     #[must_use]
     pub fn own_files(&self, service: &Service, slot: u64) -> Option<(ServiceId, u64)> {

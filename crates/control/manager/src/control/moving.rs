@@ -8,7 +8,7 @@ use std::time::Duration;
 use skep_plan::constraint::{fits_all, repinned};
 use skep_plan::moving::{Verdict, blocking, change, moved_users, service, slot_volumes};
 use skep_plan::protection::has_previous_manager;
-use skep_plan::volume::{User, first_disputed, has_files, is_missing, names, tied};
+use skep_plan::volume::{User, first_disputed, has_files, is_missing, tied};
 use skep_state::{Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::moving::{FoundVolume, MoveRequest, MoveStep, MoveView, VolumeAction, VolumeMove, VolumeOrder, VolumeReport};
@@ -220,7 +220,7 @@ fn find(store: &Store, volume: &str, from: Option<NodeId>, target: &Node, repin:
     let ties = tied(store, [volume.to_owned()]);
     let runs = |user: &User| user.tasks(store).any(|task| task.status.state == TaskState::Running);
     // The other volumes of the users may be on another node.
-    let mounts = |user: &&User| names(store, &user.service, user.slot).contains(volume);
+    let mounts = |user: &&User| store.volume_names(&user.service, user.slot).contains(volume);
     let first = ties.users.iter().filter(mounts).min_by_key(|user| (user.service.spec.mode.is_job(), !runs(user)));
     let (first, from) = match (first, holder) {
         (Some(first), Some(holder)) => (Some(first.clone()), holder),
@@ -228,7 +228,7 @@ fn find(store: &Store, volume: &str, from: Option<NodeId>, target: &Node, repin:
         _ => running(store, volume, from).map(|(first, from)| (Some(first), from))?,
     };
     let mut volumes = match &first {
-        Some(first) => tied(store, names(store, &first.service, first.slot)).held_by(store, from),
+        Some(first) => tied(store, store.volume_names(&first.service, first.slot)).held_by(store, from),
         None => left_together(store, volume, from),
     };
     // A running task also has the volumes without a record on its node.

@@ -41,7 +41,7 @@ pub(super) async fn take_over(
         }
         let users = Users::of(store, set);
         let has_task = |user: &User| desired_task(store, &user.service, user.slot).is_some();
-        let is_needed = standby.is_manual || users.active().next().is_none() || users.active().any(has_task);
+        let is_needed = standby.is_manual || users.is_idle() || users.active().any(has_task);
         if !is_needed || !could_continue(store, &users, &node) {
             let target = users.first().map_or(host, |user| &user.service.spec.name);
             return refuse(format!("{host} cannot run the task now: skep why {target} names the reason"));

@@ -30,7 +30,7 @@ fn rank(service: &Service) -> impl Ord + use<> {
 
 /// Returns the other services whose volumes are tied to those of a service.
 pub(super) fn partners(store: &Store, service: &Service) -> Vec<Arc<Service>> {
-    let names = store.volume_slots(service).into_iter().flat_map(|slot| volume::names(store, service, slot));
+    let names = store.all_volume_names(service);
     let others = volume::tied(store, names).users.into_iter().filter(|user| user.service.id != service.id);
     others.map(|user| (user.service.id, user.service)).collect::<BTreeMap<_, _>>().into_values().collect()
 }

@@ -94,7 +94,7 @@ fn slots<'a>(store: &'a Store, service: &Service) -> Vec<Slot<'a>> {
 
 /// True if the recorded files of a slot still exist. Users delete those of a removed slot, or its node, and need no alert about that.
 fn has_its_files(store: &Store, service: &Service, slot: u64) -> bool {
-    volume::names(store, service, slot).iter().filter_map(|name| store.volume(name)).all(|record| {
+    store.volume_names(service, slot).iter().filter_map(|name| store.volume(name)).all(|record| {
         record.claim.files.origin().is_some() && store.node(record.holder).is_some() && !volume::is_missing(store, record)
     })
 }
@@ -144,7 +144,7 @@ pub fn sources(store: &Store, service: &Service, settings: &Backup) -> BTreeMap<
         let spec = slot.task.and_then(|task| store.revision(service.id, task.revision));
         let container = spec.map_or(&service.spec.task.container, |spec| &spec.container);
         let is_pinned = slot.task.is_some_and(|task| task.pinned);
-        let recorded = if is_pinned { BTreeSet::new() } else { volume::names(store, service, slot.number) };
+        let recorded = if is_pinned { BTreeSet::new() } else { store.volume_names(service, slot.number) };
         let mut own = BTreeMap::new();
         for name in backup::saved(container).filter_map(|name| slot.volume_name(store, service, name)) {
             match store.volume(&name).filter(|_| recorded.contains(&name)) {

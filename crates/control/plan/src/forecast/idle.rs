@@ -30,7 +30,7 @@ pub fn idle_slots(store: &Store, drained: &Node) -> Vec<TaskForecast> {
 }
 
 fn of_ties(store: &Store, ties: &Ties, drained: &Node, planned: &mut BTreeMap<NodeId, usize>) -> Vec<TaskForecast> {
-    let names = |user: &User| volume::names(store, &user.service, user.slot);
+    let names = |user: &User| store.volume_names(&user.service, user.slot);
     let (busy, idle): (Vec<&User>, Vec<&User>) =
         ties.users.iter().partition(|user| user.tasks(store).any(|task| task.node == Some(drained.id)));
     // The simulation has the volumes of running tasks.

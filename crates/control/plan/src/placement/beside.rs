@@ -110,7 +110,7 @@ pub(super) fn place(draft: &mut Draft<'_>, group: &Group, member: &Service, task
         (Err(reason), Destination::Any | Destination::Home(_)) => explain(draft, &task, Wait::Other, reason),
         (Ok(node), Destination::Home(home)) if home.id != node.id => {
             let (here, there) = (&node.description.hostname, &home.description.hostname);
-            let volume = volume::names(store, member, task.slot).pop_first().unwrap_or_else(|| "NAME".to_owned());
+            let volume = store.volume_names(member, task.slot).pop_first().unwrap_or_else(|| "NAME".to_owned());
             explain(
                 draft,
                 &task,

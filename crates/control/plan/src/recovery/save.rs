@@ -110,8 +110,7 @@ fn save_service(store: &Store, service: &Service, volumes: &mut BTreeMap<String,
 
 /// Adds the volumes of a service, and returns their names.
 fn save_volumes(store: &Store, service: &Service, volumes: &mut BTreeMap<String, SavedVolume>) -> BTreeSet<String> {
-    let slots = store.volume_slots(service).into_iter();
-    let mut names: BTreeSet<String> = slots.flat_map(|slot| volume::names(store, service, slot)).collect();
+    let mut names = store.all_volume_names(service);
     names.retain(|name| !store.nodes_with_volume(name).any(|(_, volume)| volume.has_options));
     if names.is_empty() {
         // Each node has its own files under these names.

@@ -40,12 +40,11 @@ pub(crate) fn sources<'a>(store: &Store, set: &VolumeSet, users: &'a Users) -> V
         };
         Some(Source { node: desired_task(store, &user.service, user.slot).filter(runs)?.node?, user: Some(user), runs: true })
     };
-    let mut all: Vec<Source<'a>> = match users.active().next() {
+    let mut all: Vec<Source<'a>> = if users.is_idle() {
+        Vec::from_iter(idle_holder(store, set).map(|node| Source { node, user: users.first(), runs: false }))
+    } else {
         // A slot with some files of its own has a set of its own.
-        Some(_) => {
-            users.active().filter(|user| store.own_files(&user.service, user.slot) == set.slot).filter_map(running).collect()
-        }
-        None => Vec::from_iter(idle_holder(store, set).map(|node| Source { node, user: users.first(), runs: false })),
+        users.active().filter(|user| store.own_files(&user.service, user.slot) == set.slot).filter_map(running).collect()
     };
     all.retain(|source| store.node(source.node).is_some_and(|node| node.state == NodeState::Ready));
     all

@@ -1,4 +1,4 @@
-//! Stores sets as 0.3.0 does while a manager runs that release: with the services. It could not read a set, and may become the leader.
+//! While a manager runs 0.3.0, stores the state of sets in services. That manager cannot read a set, and may become the leader.
 //! The tables derive the sets again; see [`skep_types::migrations`].
 
 use std::collections::BTreeMap;

@@ -28,19 +28,11 @@ fn requested(store: &Store, users: &Users) -> Option<CopyPolicy> {
     let interval = all().map(|(_, own)| own.times.interval).min()?;
     let (_, frozen) = all().min_by_key(|(service, own)| (lacks(service, FREEZE), own.times.freeze))?;
     let (_, aged) = all().min_by_key(|(service, own)| (lacks(service, MAX_AGE), own.max_age))?;
+    let constraints = &services().next()?.spec.task.placement.constraints;
     Some(CopyPolicy {
         settings: StandbySettings { times: CopyTimes { interval, ..frozen.times }, max_age: aged.max_age },
         services: services().map(|service| service.spec.name.clone()).collect(),
-        constraints: services()
-            .next()?
-            .spec
-            .task
-            .placement
-            .constraints
-            .iter()
-            .filter(|one| !Placement::names_node(one))
-            .cloned()
-            .collect(),
+        constraints: constraints.iter().filter(|one| !Placement::names_node(one)).cloned().collect(),
         is_given: !services().any(|service| is_requested(&service.spec.labels)),
     })
 }

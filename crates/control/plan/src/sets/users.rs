@@ -80,6 +80,12 @@ impl Users {
         self.from(Need::Taskless)
     }
 
+    /// True if all users that request a standby are stopped, or there is none.
+    #[must_use]
+    pub fn is_idle(&self) -> bool {
+        self.active().next().is_none()
+    }
+
     /// The user that a standby must suit, and whose image its node fetches.
     #[must_use]
     pub fn first(&self) -> Option<&User> {

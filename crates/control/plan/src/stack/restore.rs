@@ -2,14 +2,12 @@
 //! [`crate::deploy::restore`] carries it out.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use skep_state::Store;
 use skep_types::Time;
 use skep_types::deploy::DeployState;
 use skep_types::history::STACK_LABEL;
-use skep_types::object::Service;
 use skep_types::operation::{Operation, StackRestore, VolumeRestore};
 use skep_types::spec::ServiceSpec;
 use skep_types::stack::{Stack, StackVersion};
@@ -26,10 +24,8 @@ const APART: Duration = Duration::from_secs(3600);
 /// Returns the volumes of a stack's services. Those with a record come first, because they decide the node of the others.
 #[must_use]
 pub fn volumes_of(store: &Store, stack: &str) -> Vec<String> {
-    let of = |service: &Arc<Service>| -> Vec<String> {
-        store.volume_slots(service).into_iter().flat_map(|slot| volume::names(store, service, slot)).collect()
-    };
-    let mut names = Vec::from_iter(store.services_of_stack(stack).flat_map(of).collect::<BTreeSet<_>>());
+    let names: BTreeSet<String> = store.services_of_stack(stack).flat_map(|service| store.all_volume_names(service)).collect();
+    let mut names = Vec::from_iter(names);
     names.sort_by_key(|name| store.volume(name).is_none());
     names
 }

@@ -26,7 +26,7 @@ pub(crate) fn cause(store: &Store, users: &Users, standby: &Standby, reader: Opt
             && task.claims().iter().any(|claim| standby.volumes.contains(&claim.name))
     };
     // The primary sends a copy when the mode changes, which then has the last changes.
-    if users.active().next().is_none() && !store.tasks_of_node(standby.primary).any(is_ending) {
+    if users.is_idle() && !store.tasks_of_node(standby.primary).any(is_ending) {
         return Some(match users.requesting().find(|user| Some(user.service.id) == reader).or(users.first()) {
             Some(user) if user.service.spec.mode.is_stopped() => format!("{} is stopped", user.service.spec.name),
             Some(user) => format!("{} was scaled down", user.service.spec.name),

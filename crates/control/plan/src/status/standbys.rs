@@ -115,7 +115,7 @@ fn without_standby(store: &Store, service: &Service, slot: u64) -> SlotStatus {
         let problem = Problem::new(&task.name(), Reason::NoStandby, text);
         status.problems.push(problem.with_alert(service.given(COPIES).is_none() || is_possible()));
     }
-    for record in volume::names(store, service, slot).iter().filter_map(|name| store.volume(name)) {
+    for record in store.volume_names(service, slot).iter().filter_map(|name| store.volume(name)) {
         let volume = &record.claim.name;
         for (node, files) in store.nodes_with_volume(volume) {
             if node.id != record.holder && node.accepts_tasks() && files.is_unrelated(record.claim.files.origin()) {

@@ -11,7 +11,6 @@ use skep_types::stamp::{Admission, NodeVolume, Stamp};
 use skep_types::volume_record::{MAX_SLOT, VolumeRecord};
 
 use super::restored::{is_unconfirmed, restored_at};
-use super::ties::names;
 use crate::constraint::fits_all;
 use crate::moving;
 
@@ -84,10 +83,14 @@ pub(super) fn restored_slots(store: &Store, service: &Service) -> Vec<(u64, Node
         _ => None,
     };
     let home = |slot: u64| {
-        let shared = if slot == 1 { BTreeSet::new() } else { names(store, service, 1) };
+        let shared = if slot == 1 { BTreeSet::new() } else { store.volume_names(service, 1) };
         Some((
             slot,
-            names(store, service, slot).difference(&shared).filter(|name| store.volume(name).is_none()).find_map(restored)?,
+            store
+                .volume_names(service, slot)
+                .difference(&shared)
+                .filter(|name| store.volume(name).is_none())
+                .find_map(restored)?,
         ))
     };
     (replicas.saturating_add(1)..=MAX_SLOT).filter(is_new).map_while(home).collect()

@@ -10,7 +10,7 @@ use skep_types::stamp::ClaimedFiles;
 
 use super::locate::{Location, has_unrelated_files, restored_slots, search};
 use super::records::{is_displaced, is_live, put, record_at, record_files};
-use super::ties::{names, names_of};
+use super::ties::names_of;
 use crate::draft::Draft;
 use crate::moving;
 
@@ -24,8 +24,8 @@ pub(crate) fn adopt_stopped(draft: &mut Draft<'_>, service: &Service) {
             continue;
         }
         // Several slots have had their own files under a name that they share.
-        let shared = if is_only { BTreeSet::new() } else { names(&draft.tables, service, slot.saturating_add(1)) };
-        for name in &names(&draft.tables, service, *slot) - &shared {
+        let shared = if is_only { BTreeSet::new() } else { draft.tables.volume_names(service, slot.saturating_add(1)) };
+        for name in &draft.tables.volume_names(service, *slot) - &shared {
             if draft.tables.volume(&name).is_none()
                 && let Location::At(node) = search(&draft.tables, &name, Some(*home), &[])
             {
@@ -43,7 +43,7 @@ pub(crate) fn adopt_stopped(draft: &mut Draft<'_>, service: &Service) {
 
 /// True if a further replica has left its own files, while the record is that of a first one which was never seen running.
 fn has_own_files(store: &Store, service: &Service, (slot, home): (u64, NodeId), name: &str) -> bool {
-    let is_further = slot > 1 && names(store, service, 1).contains(name);
+    let is_further = slot > 1 && store.volume_names(service, 1).contains(name);
     let is_unused = store.volume(name).is_some_and(|record| record.claim.files == ClaimedFiles::Any);
     is_further && (is_unused || store.node(home).is_some_and(|node| has_unrelated_files(store, node, name)))
 }

@@ -18,7 +18,7 @@ use skep_types::{NodeId, ServiceId, TaskId, Time};
 
 use super::locate::{Location, expected, generation, is_disputed, is_missing, locate};
 use super::migrations::adopt_choice;
-use super::ties::{is_namesake, names, names_of, other_users};
+use super::ties::{is_namesake, names_of, other_users};
 use crate::constraint::{admits, preselect};
 use crate::draft::Draft;
 use crate::moving;
@@ -65,7 +65,7 @@ pub(crate) fn separate_namesakes(draft: &mut Draft<'_>, task: &Task) {
     let Some(service) = draft.tables.service(task.service).filter(|service| service.volume_nodes.is_empty()).cloned() else {
         return;
     };
-    for name in names(&draft.tables, &service, task.slot) {
+    for name in draft.tables.volume_names(&service, task.slot) {
         let store = &draft.tables;
         let is_excluded =
             |record: &&VolumeRecord| store.node(record.holder).is_some_and(|holder| !admits(&service.spec.task, holder));

@@ -61,19 +61,13 @@ impl Ties {
     }
 }
 
-/// Returns the volumes whose records apply to the next task of a slot. Some may have no record yet.
-#[must_use]
-pub fn names(store: &Store, service: &Service, slot: u64) -> BTreeSet<String> {
-    store.volume_names(service, slot)
-}
-
 /// Returns the volumes whose records apply to a task, including those of its group. A member without volumes only follows its main task.
 pub(crate) fn names_of(store: &Store, task: &Task) -> BTreeSet<String> {
     match store.service(task.service).zip(store.revision(task.service, task.revision)) {
         Some((service, spec)) if !task.pinned => {
             let mut all = store.names_in(service, &spec.container, task.slot);
             if !all.is_empty() || main_service(&service.spec).is_none() {
-                all.extend(group::partners(store, service).into_iter().flat_map(|other| names(store, other, task.slot)));
+                all.extend(group::partners(store, service).into_iter().flat_map(|other| store.volume_names(other, task.slot)));
             }
             all
         }
@@ -109,7 +103,7 @@ pub fn tied(store: &Store, volumes: impl IntoIterator<Item = String>) -> Ties {
         }
         for user in users(store, &name).into_iter().flat_map(|user| with_group(store, user)) {
             found.entry((user.service.id, user.slot)).or_insert_with(|| {
-                open.extend(names(store, &user.service, user.slot));
+                open.extend(store.volume_names(&user.service, user.slot));
                 user
             });
         }
