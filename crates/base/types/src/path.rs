@@ -15,7 +15,7 @@ pub fn is_socket(path: &Path) -> bool {
 /// True for the socket of the Engine API, which each node has.
 #[must_use]
 pub fn is_engine_socket(path: &Path) -> bool {
-    ["/run/docker.sock", "/var/run/docker.sock"].iter().any(|socket| path == Path::new(socket))
+    ["/run/docker.sock", "/var/run/docker.sock", "/run/skep/docker.sock"].iter().any(|socket| path == Path::new(socket))
 }
 
 /// True for a path through which the programs of one host communicate. It is gone after a reboot.

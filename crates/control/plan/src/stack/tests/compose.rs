@@ -274,7 +274,9 @@ fn user_of_the_engine_socket_stays_on_managers_and_ties_no_service() {
     let constraints =
         |plan: &StackPlan| Vec::from_iter(plan.services.iter().map(|one| one.spec.task.placement.constraints.join(" ")));
     let store = swarm();
-    assert_eq!(constraints(&deploy(&store, goal(services("/var/run/docker.sock"), &[]))), ["", "node.role==manager"]);
+    for socket in ["/var/run/docker.sock", "/run/skep/docker.sock"] {
+        assert_eq!(constraints(&deploy(&store, goal(services(socket), &[]))), ["", "node.role==manager"]);
+    }
     assert_eq!(ties(&deploy(&store, goal(services("/run/php.sock"), &[]))), [Some(1); 2]);
     let mut on_workers = services("/run/docker.sock");
     on_workers[0].spec.task.placement.constraints = vec!["node.role==worker".to_owned()];
