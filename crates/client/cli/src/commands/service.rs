@@ -80,7 +80,7 @@ pub const GROUP: Command = Command::group(
             "[OPTIONS] SERVICE",
             "Update a service",
             Arity::Exactly(1),
-            &[flags::BOTH, flags::UPDATE],
+            &[flags::BOTH, flags::UPDATE, SCALE],
             |a, m| Box::pin(update::update(a, m)),
         )
         .with_examples(&[

@@ -105,7 +105,7 @@ pub(super) async fn update(app: &App, matches: &Matches) -> Result<u8, Failure> 
     let name = matches.arg(0);
     let service = find(client, name).await?;
     if matches.on("rollback") {
-        if matches.all_given().any(|f| !matches!(f, "rollback" | "detach" | "quiet" | "wait")) {
+        if matches.all_given().any(|f| !matches!(f, "rollback" | "detach" | "quiet" | "wait" | "yes")) {
             return Err(Failure::new("other flags may not be combined with --rollback"));
         }
         send(client, &service, &service["Spec"], &[("rollback", "previous"), ("registryAuthFrom", "spec")], &[]).await?;
@@ -124,6 +124,7 @@ pub(super) async fn update(app: &App, matches: &Matches) -> Result<u8, Failure> 
         {
             warn(&warning);
         }
+        ask_about_new_volumes(app, matches, &service["Spec"], &spec).await?;
         if matches.on("with-registry-auth") {
             send(client, &service, &spec, &[], &headers).await?;
         } else {
