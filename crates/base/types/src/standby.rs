@@ -70,6 +70,9 @@ pub struct Standby {
     /// No service could continue on the node with the copy. The primary needs no lease, so the standby takes over only when a user orders that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_manual: bool,
+    /// All tasks had ended before the step began. If it is current, the copy has their last changes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_idle: bool,
 }
 
 /// A standby that has taken over.

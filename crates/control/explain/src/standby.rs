@@ -163,6 +163,7 @@ pub(crate) mod tests {
             late: None,
             accepted_age: None,
             is_manual: false,
+            is_idle: false,
         };
         SlotStatus { slot: 1, standby: Some(standby), ..SlotStatus::default() }
     }

@@ -180,9 +180,8 @@ pub(crate) fn hands_over(store: &Store, standby: &Standby) -> bool {
 /// The same for a state of the primary that need not be in the tables.
 pub(crate) fn takes_over_from(store: &Store, standby: &Standby, primary: &Node) -> bool {
     let users = Users::of_standby(store, standby);
-    let can_run = manual::cause(store, &users, standby, None).is_none() && can_take_over(store, &users, standby);
     let is_working = standby.step != StandbyStep::Outdated && standby.error.is_none();
-    can_run && is_working && is_leaving(store, standby, primary)
+    is_working && can_take_over(store, &users, standby) && is_leaving(store, standby, primary)
 }
 
 /// True if a node could run the next task of a service now. For a tied service, a user decides whether the node has what it needs.
@@ -224,9 +223,10 @@ pub(crate) fn obstacle(store: &Store, service: &Service, slot: u64, standby: &St
     (!reasons.is_empty()).then(|| format!("{}: {}", node.name(), reasons.join(", ")))
 }
 
-/// True if a user of a standby needs a node, and could run on the one with the copy now.
+/// True if a standby needs no request, and one of its users could run on the node with the copy now.
 fn can_take_over(store: &Store, users: &Users, standby: &Standby) -> bool {
     store.node(standby.node).is_some_and(|node| node.accepts_tasks())
+        && manual::cause(store, users, standby, None).is_none()
         && users.active().any(|user| obstacle(store, &user.service, user.slot, standby).is_none())
 }
 
@@ -392,13 +392,15 @@ pub(crate) fn begin(store: &Store, set: &VolumeSet, now: Time, ids: &mut dyn FnM
         late: None,
         accepted_age: None,
         is_manual: false,
+        is_idle: false,
     };
     if is_void(store, set, &users, &standby) || must_give_way(store, &users, &standby) {
         return None;
     }
     let is_manual = manual::cause(store, &users, &standby, None).is_some();
+    let is_idle = manual::is_idle(store, &users, &standby);
     // The previous release would let a manual standby take over.
-    (!is_manual || !has_previous_manager(store)).then_some(Standby { is_manual, ..standby })
+    (!is_manual || !has_previous_manager(store)).then_some(Standby { is_manual, is_idle, ..standby })
 }
 
 /// Ends the standbys of some volumes whose files are replaced. A failover would bring the replaced ones back.
@@ -478,10 +480,7 @@ pub(crate) fn expected_failover(store: &Store, now: Time) -> Option<(Transaction
     let due = store.standbys().filter(|(_, standby)| is_due(standby));
     let (set, standby, users) =
         due.map(|(set, standby)| (set, standby, Users::of(store, set))).find(|(set, standby, users)| {
-            !standby.is_manual
-                && manual::cause(store, users, standby, None).is_none()
-                && !is_void(store, set, users, standby)
-                && can_take_over(store, users, standby)
+            !standby.is_manual && !is_void(store, set, users, standby) && can_take_over(store, users, standby)
         })?;
     let mut next = VolumeSet { standby: None, ..VolumeSet::clone(set) };
     let mut transaction = Transaction::new(now, Vec::new(), Vec::new());
@@ -515,7 +514,7 @@ pub(crate) fn advance(
     let report = |node| reports.get(&node).and_then(|all| all.iter().find(|report| report.id == old.id));
     let facts = StandbyFacts {
         primary: reported_state(store, old, report(old.primary), now),
-        can_run: !is_manual && can_take_over(store, users, old),
+        can_run: can_take_over(store, users, old),
         is_manual,
         elapsed: now.since(old.since),
         is_down: store.node(old.node).is_none_or(|node| node.state == NodeState::Down),
@@ -549,6 +548,15 @@ pub(crate) fn advance(
         StandbyVerdict::Switch(copy) => return switch(store, set, users, old, copy, transaction),
         StandbyVerdict::End => return,
     }
+    let is_idle = manual::is_idle(store, users, old);
+    let has_copy =
+        matches!((old.step, standby.step), (_, StandbyStep::Current) | (StandbyStep::Current, StandbyStep::Outdated));
+    if is_idle && !old.is_idle && has_copy {
+        // The primary sends a copy for each new version, and only one from after this step counts.
+        enter(&mut standby, StandbyStep::Outdated, now);
+        standby.is_idle = true;
+    }
+    standby.is_idle &= is_idle;
     set_manual(&mut standby, is_manual);
     set.standby = Some(standby);
 }

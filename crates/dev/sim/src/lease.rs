@@ -195,6 +195,7 @@ fn record(number: u128, primary: usize) -> Standby {
         late: None,
         accepted_age: None,
         is_manual: false,
+        is_idle: false,
     }
 }
 

@@ -18,7 +18,7 @@ pub(super) mod restore;
 mod scale;
 pub mod source;
 pub(crate) mod split;
-mod stop;
+pub(crate) mod stop;
 mod versions;
 
 use std::collections::BTreeMap;

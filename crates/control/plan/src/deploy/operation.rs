@@ -102,12 +102,12 @@ pub(super) fn is_stopping(store: &Store, stack: &str) -> bool {
     live.filter_map(|task| store.node(task.node?)).any(|node| node.state != NodeState::Down)
 }
 
-/// True if the standby of a volume is about to get the last changes. It is then current again, as a manual standby.
+/// True if the standby of a volume is about to get the last changes.
 fn awaits_last_copy(store: &Store, name: &str) -> bool {
     let Some(standby) = standby::of_volume(store, name) else { return false };
     let is_up = |id| store.node(id).is_some_and(|node| node.state != NodeState::Down);
     let users = volume::tied(store, [name.to_owned()]).users;
-    !(standby.is_manual && standby.step == StandbyStep::Current)
+    !(standby.is_idle && standby.step == StandbyStep::Current)
         && is_up(standby.primary)
         && is_up(standby.node)
         && users.iter().all(|user| user.service.spec.mode.is_job() || is_idle(store, &user.service))

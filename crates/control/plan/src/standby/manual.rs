@@ -18,15 +18,19 @@ use crate::moving::{require_binds, revise};
 use crate::sets::Users;
 use crate::volume::User;
 
-/// Returns the reason why a standby takes over only on request. The text is for the service `reader`.
-pub(crate) fn cause(store: &Store, users: &Users, standby: &Standby, reader: Option<ServiceId>) -> Option<String> {
+/// True if no task uses the volumes of a standby any more.
+pub(super) fn is_idle(store: &Store, users: &Users, standby: &Standby) -> bool {
     let is_ending = |task: &Arc<Task>| {
         !task.is_desired()
             && !task.status.state.is_terminal()
             && task.claims().iter().any(|claim| standby.volumes.contains(&claim.name))
     };
-    // The primary sends a copy when the mode changes, which then has the last changes.
-    if users.is_idle() && !store.tasks_of_node(standby.primary).any(is_ending) {
+    users.is_idle() && !store.tasks_of_node(standby.primary).any(is_ending)
+}
+
+/// Returns the reason why a standby takes over only on request. The text is for the service `reader`.
+pub(crate) fn cause(store: &Store, users: &Users, standby: &Standby, reader: Option<ServiceId>) -> Option<String> {
+    if is_idle(store, users, standby) {
         return Some(match users.requesting().find(|user| Some(user.service.id) == reader).or(users.first()) {
             Some(user) if user.service.spec.mode.is_stopped() => format!("{} is stopped", user.service.spec.name),
             Some(user) => format!("{} was scaled down", user.service.spec.name),

@@ -26,6 +26,19 @@ pub(super) async fn stop(app: &App, matches: &Matches) -> Result<u8, Failure> {
     print(&format!("Stack {stack} is stopped\n")).map(|()| 0)
 }
 
+/// Stops a stack before its removal, because only a stop waits until the standbys have the last changes.
+pub(crate) async fn before_removal(app: &App, stack: &str) -> Result<(), Failure> {
+    let mut managed = ManagedDeploy::of(app, stack).await?;
+    managed.undo = "start";
+    let body = StackBody { stop: true, ..StackBody::default() };
+    let stopped = async { managed.apply(body.clone(), &managed.plan(&body).await?, true, false).await };
+    if let Err(error) = stopped.await {
+        let cause = error.unless_interrupted()?.message;
+        warn(&format!("WARNING: the standbys of {stack} get the last changes only after the removal: {cause}"));
+    }
+    Ok(())
+}
+
 pub(super) async fn start(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let stack = matches.arg(0);
     let body = StackBody { start: true, ..StackBody::default() };

@@ -10,6 +10,7 @@ use super::{HAS_CHANGES, address, ask, check_manager, files, preview};
 use crate::app::{App, Failure};
 use crate::commands::stack::managed::ManagedDeploy;
 use crate::commands::stack::remove::wait_until_stopped;
+use crate::commands::stack::stop;
 use crate::grammar::{Arity, Command, Matches};
 use crate::output::{print, warn};
 
@@ -68,12 +69,16 @@ pub(super) async fn down(app: &App, matches: &Matches) -> Result<u8, Failure> {
         warn(&format!("Nothing found in stack: {name}"));
     }
     // Scripts rely on a removal without questions, and the data of a preview end with it.
-    if preview.is_some() || matches.on("yes") || !std::io::stdin().is_terminal() {
+    let asks = preview.is_none() && !matches.on("yes") && std::io::stdin().is_terminal();
+    if asks {
+        ask(matches, &plan.questions)?;
+    } else {
         plan.questions.iter().for_each(|question| warn(&format!("WARNING: {question}")));
-        return carry_out(app, &name, None, preview.is_some()).await;
     }
-    ask(matches, &plan.questions)?;
-    carry_out(app, &name, Some(plan.questions), false).await
+    if preview.is_none() && existing.iter().any(|service| service["Standbys"][0].is_object()) {
+        stop::before_removal(app, &name).await?;
+    }
+    carry_out(app, &name, asks.then_some(plan.questions), preview.is_some()).await
 }
 
 /// Rejects options that would have no effect together with `--down`.

@@ -179,6 +179,20 @@ fn copy_from_before_a_stop_is_not_up_to_date() {
 }
 
 #[test]
+fn manual_standby_needs_another_copy_after_a_stop() {
+    let mut w = Testbed::tied();
+    let old = w.standby();
+    w.stop_with_files();
+    w.follow(&StandbyReports::new());
+    assert!(w.standby().step == StandbyStep::Outdated && w.standby().version > old.version);
+    w.report_copy();
+    assert_eq!((w.standby().id, w.standby().step, w.standby().is_idle), (old.id, StandbyStep::Current, true));
+    w.scale_protected(1);
+    w.follow(&StandbyReports::new());
+    assert_eq!((w.standby().step, w.standby().is_idle), (StandbyStep::Current, false));
+}
+
+#[test]
 fn stopped_service_keeps_its_standby_and_needs_a_promise_before_its_next_failover() {
     let mut w = Testbed::protected(3);
     let old = w.standby();
