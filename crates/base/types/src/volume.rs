@@ -38,6 +38,12 @@ pub fn path_name(path: &str) -> String {
     format!("{}{hash:08x}", last.chain(['-']).collect::<String>().trim_start_matches('-'))
 }
 
+/// Returns the name that keeps the files of a service's anonymous volume, for each slot or node.
+#[must_use]
+pub fn anonymous_name(service: &str, path: &str, is_global: bool) -> String {
+    format!("{service}-{}{}", path_name(path), if is_global { "" } else { "-{{.Task.Slot}}" })
+}
+
 /// Returns the path of a node that the options of a volume make its content. `option` returns the value of one of them.
 pub fn bound_path<'a>(option: impl Fn(&str) -> Option<&'a str>) -> Option<&'a str> {
     if option("o")?.split(',').any(|flag| flag.trim() == "bind") { option("device") } else { None }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use skep_types::volume::path_name;
+use skep_types::volume::{anonymous_name, path_name};
 
 use super::{mode, section, text};
 use crate::node::{Value, YamlNode, mapping};
@@ -19,16 +19,16 @@ pub(super) fn adapt(
 ) {
     let mut named = Vec::new();
     for (key, service) in root.services_mut() {
-        let slot = match mode(service).as_str() {
-            "" | "replicated" => "-{{.Task.Slot}}",
-            "global" => "",
+        let is_global = match mode(service).as_str() {
+            "" | "replicated" => false,
+            "global" => true,
             // Each run of a job begins with empty files.
             _ => continue,
         };
         let Some(Value::List(mounts)) = service.get_mut("volumes").map(|mounts| &mut mounts.value) else { continue };
         for mount in mounts.iter_mut().filter(|mount| text(mount, "type") == "volume" && text(mount, "source").is_empty()) {
             let volume = format!("{key}-{}", path_name(text(mount, "target")));
-            let name = YamlNode::text(&mount.at, format!("{stack}_{volume}{slot}"));
+            let name = YamlNode::text(&mount.at, anonymous_name(&format!("{stack}_{key}"), text(mount, "target"), is_global));
             mount.set("source", YamlNode::text(&mount.at, volume.clone()));
             named.push((volume, mapping(&mount.at, [("name".to_owned(), name)])));
         }

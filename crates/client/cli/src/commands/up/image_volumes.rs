@@ -7,7 +7,7 @@ use futures_util::stream::{StreamExt, iter};
 use serde_json::{Value, json};
 use skep_compose::{PullPolicy, Stack, StackService};
 use skep_types::stack::IMAGE_VOLUME_LABEL as DECLARED;
-use skep_types::volume::path_name;
+use skep_types::volume::anonymous_name;
 
 use super::mounts::{is_global, mounts};
 use super::start::DeployedServices;
@@ -93,11 +93,9 @@ pub(super) async fn add(
             _ => {}
         }
         paths.retain(|path| path.starts_with('/') && !is_mounted(&service.body, path));
-        let slot = if is_global(&service.body) { "" } else { "-{{.Task.Slot}}" };
         for path in paths {
             note(format!("{path}, a volume of the image, is kept"));
-            // The name is that of an anonymous volume in the file.
-            let source = format!("{}-{}{slot}", service.name, path_name(path));
+            let source = anonymous_name(&service.name, path, is_global(&service.body));
             let options = json!({"Labels": {NAMESPACE: stack.name, DECLARED: path}});
             let mount = json!({"Type": "volume", "Source": source, "Target": path, "VolumeOptions": options});
             service.body["TaskTemplate"]["ContainerSpec"]["Mounts"] = mounts(&service.body).cloned().chain([mount]).collect();
