@@ -1,5 +1,5 @@
 //! Directories of a host that are volumes. On that host, the files of the volume are in the user's directory. On other nodes, they are in
-//! the data root.
+//! the data root. A single file counts as a directory that has only this file.
 
 use std::path::Path;
 
@@ -13,6 +13,19 @@ use crate::path::is_system;
 pub const MAX_PATH: usize = 512;
 /// Max directories that a node reports, for the same reason.
 pub const MAX_DIRECTORIES: usize = 250;
+
+/// Returns the name that a volume gets instead of this one if its path is a single file. So every node knows that, also after a recovery.
+#[must_use]
+pub fn file_volume(name: &str) -> String {
+    format!("{name}.file")
+}
+
+/// True for a result of [`file_volume`], whose argument ends with the hash of a path.
+#[must_use]
+pub fn is_file_volume(name: &str) -> bool {
+    let hash = name.strip_suffix(".file").and_then(|start| start.get(start.len().checked_sub(8)?..));
+    hash.is_some_and(|hash| hash.bytes().all(|byte| byte.is_ascii_hexdigit()))
+}
 
 /// True for an entry that keeps a directory in Git, or that its file system has made. With only these, it has no files.
 #[must_use]
@@ -69,9 +82,9 @@ pub struct HostDirectory {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Unfit {
-    /// It is a file.
+    /// It is neither a directory nor a regular file.
     NoDirectory,
-    /// It [belongs to its host](belongs_to_host), or contains the data root or the project.
+    /// It [belongs to its host](belongs_to_host), or contains the data root or the target of backups.
     OfHost,
     /// Its file system is on a server or in memory, or has no lasting inodes.
     FileSystem,

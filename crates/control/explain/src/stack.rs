@@ -196,8 +196,8 @@ pub fn placement(cause: &PlacementCause) -> String {
 /// Returns the reason why a path cannot be a volume.
 fn unfit(cause: Unfit) -> &'static str {
     match cause {
-        Unfit::NoDirectory => "it is not a directory",
-        Unfit::OfHost => "it belongs to the host, or contains the project or the files of Skep",
+        Unfit::NoDirectory => "it is neither a directory nor a regular file",
+        Unfit::OfHost => "it belongs to the host, or contains the files or the backups of Skep",
         Unfit::FileSystem => "it is not on a local disk with ext4, XFS, Btrfs, ZFS or the like",
         Unfit::HasMounts => "other file systems are mounted below it",
         Unfit::Path => "its path is too long, or has a symlink that another user may have made",

@@ -34,6 +34,8 @@ pub struct Directory {
     fd: OwnedFd,
     /// Only for messages.
     path: PathBuf,
+    /// The only entry that is listed, moved or cleared.
+    only: Option<OsString>,
 }
 
 /// True if only this user or root can have created a symlink.
@@ -70,11 +72,11 @@ impl Directory {
     /// # Errors
     /// The path is not a directory. `PermissionDenied` for other symlinks.
     pub fn open(path: &Path) -> io::Result<Self> {
-        let mut dir = Self { fd: open_root(Path::new("/"))?, path: PathBuf::from("/") };
+        let mut dir = Self { fd: open_root(Path::new("/"))?, path: PathBuf::from("/"), only: None };
         let (mut rest, mut links): (Vec<OsString>, usize) = (reversed(&std::path::absolute(path)?).collect(), 0);
         while let Some(name) = rest.pop() {
             match openat(&dir.fd, &name, LOOKUP | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty()) {
-                Ok(fd) => dir = Self { fd, path: dir.path.join(name) },
+                Ok(fd) => dir = Self { fd, path: dir.path.join(name), only: None },
                 Err(Errno::NOTDIR | Errno::LOOP) if links < MAX_LINKS => {
                     links += 1;
                     rest.extend(reversed(&dir.trusted_target(&name)?));
@@ -117,7 +119,26 @@ impl Directory {
     /// # Errors
     /// The path is not a directory.
     pub fn of_daemon(path: &Path) -> io::Result<Self> {
-        Ok(Self { fd: open_root(path)?, path: path.to_owned() })
+        Ok(Self { fd: open_root(path)?, path: path.to_owned(), only: None })
+    }
+
+    /// Opens the directory of a user's file as if it had no other entries. The file need not exist.
+    ///
+    /// # Errors
+    /// Those of [`open`](Self::open).
+    pub fn around(file: &Path) -> io::Result<Self> {
+        let (parent, name) = file.parent().zip(file.file_name()).ok_or(Errno::INVAL)?;
+        Ok(Self { path: file.to_owned(), only: Some(name.to_owned()), ..Self::open(parent)? })
+    }
+
+    /// Opens the root of a tree. That of a single file has only this file.
+    pub(crate) fn tree(path: &Path) -> io::Result<Self> {
+        Self::of_daemon(path).or_else(|e| if e.kind() == io::ErrorKind::NotADirectory { Self::around(path) } else { Err(e) })
+    }
+
+    /// True if an entry counts as a part of the directory.
+    pub(crate) fn shows(&self, name: &[u8]) -> bool {
+        self.only.as_ref().is_none_or(|only| only == os(name))
     }
 
     /// Like [`of_daemon`](Self::of_daemon), but first creates the missing directories, which only this user can enter.
@@ -150,7 +171,7 @@ impl Directory {
     pub fn below(&self, relative: &str) -> io::Result<Self> {
         let path = self.path.join(relative);
         match open_plain(&self.fd, Path::new(relative), LOOKUP) {
-            Ok(fd) => Ok(Self { fd, path }),
+            Ok(fd) => Ok(Self { fd, path, only: None }),
             Err(Errno::LOOP) => {
                 let text =
                     format!("{} leads through a symlink, which is not followed: replace it by a directory", path.display());
@@ -224,7 +245,7 @@ impl Directory {
     /// # Errors
     /// Those of the disk.
     pub fn names(&self) -> io::Result<Vec<Vec<u8>>> {
-        names(&self.fd)
+        Ok(names(&self.fd)?.into_iter().filter(|name| self.shows(name)).collect())
     }
 
     /// Writes the entries to the disk.

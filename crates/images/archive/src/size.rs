@@ -5,12 +5,13 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{FileType, SeekFrom, Stat, fstat, seek};
+use rustix::fs::{FileType, Mode, OFlags, SeekFrom, Stat, fstat, open, seek};
 use rustix::io::Errno;
 
+use crate::directory::Directory;
 use crate::pack::is;
 use crate::pass::block_size;
-use crate::root::{names, open_entry, open_root, os, reopen};
+use crate::root::{names, open_entry, os, reopen};
 
 /// Max depth of directories: each open level costs a file descriptor. Deeper levels are not counted.
 const MAX_DEPTH: usize = 900;
@@ -20,7 +21,7 @@ const MAX_DEPTH: usize = 900;
 /// # Errors
 /// The directory cannot be read. Files that disappear during the walk are ignored.
 pub fn size(dir: &Path) -> io::Result<u64> {
-    walk(&open_root(dir)?, 0, &mut BTreeSet::new(), &|_, stat| length(stat))
+    walk(&Directory::tree(dir)?, &|_, stat| length(stat))
 }
 
 /// Returns the bytes that a copy of a directory by passes needs: the size of its files without the blocks that are holes.
@@ -34,10 +35,10 @@ pub fn data_size(dir: &Path) -> io::Result<u64> {
         let is_sparse = stat.st_blocks.saturating_mul(512) < stat.st_size && length(stat) > block_size(0);
         is_sparse.then(|| data(item, *block).ok()).flatten().unwrap_or(u64::MAX).min(length(stat))
     };
-    walk(&open_root(dir)?, 0, &mut BTreeSet::new(), &measure)
+    walk(&Directory::tree(dir)?, &measure)
 }
 
-/// Returns a file whose content has changed after a time, in nanoseconds since 1970, or else such a directory, relative to `dir`.
+/// Returns a file whose content has changed after a time, in nanoseconds since 1970, or else such a directory.
 ///
 /// # Errors
 /// Those of [`size`].
@@ -56,7 +57,8 @@ pub fn changed_after(dir: &Path, time: i64) -> io::Result<Option<PathBuf>> {
         let (seconds, rest) = (stat.st_mtime, stat.st_mtime_nsec).min((stat.st_ctime, stat.st_ctime_nsec));
         Ok((i128::from(seconds) * 1_000_000_000 + i128::from(rest) > i128::from(time)).then(PathBuf::new))
     }
-    find(&open_root(dir)?, 0, time)
+    let found = find(&open(dir, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?, 0, time)?;
+    Ok(found.map(|inner| dir.iter().chain(&inner).collect()))
 }
 
 fn length(stat: &Stat) -> u64 {
@@ -76,23 +78,25 @@ fn data(item: &OwnedFd, block: u64) -> io::Result<u64> {
     }
 }
 
-fn walk(
+fn walk(tree: &Directory, measure: &dyn Fn(&OwnedFd, &Stat) -> u64) -> io::Result<u64> {
+    Ok(sum(tree.fd(), &tree.names()?, 0, &mut BTreeSet::new(), measure))
+}
+
+fn sum(
     dir: &OwnedFd,
+    entries: &[Vec<u8>],
     depth: usize,
     seen: &mut BTreeSet<(u64, u64)>,
     measure: &dyn Fn(&OwnedFd, &Stat) -> u64,
-) -> io::Result<u64> {
-    let mut sum = 0u64;
-    for name in names(dir)? {
-        let Ok(item) = open_entry(dir, os(&name)) else { continue };
-        let s = fstat(&item)?;
-        if is(s.st_mode, FileType::Directory) {
-            if depth < MAX_DEPTH {
-                sum += walk(&item, depth + 1, seen, measure).unwrap_or(0);
-            }
+) -> u64 {
+    let mut total = 0u64;
+    for item in entries.iter().filter_map(|name| open_entry(dir, os(name)).ok()) {
+        let Ok(s) = fstat(&item) else { continue };
+        if is(s.st_mode, FileType::Directory) && depth < MAX_DEPTH {
+            total += sum(&item, &names(&item).unwrap_or_default(), depth + 1, seen, measure);
         } else if is(s.st_mode, FileType::RegularFile) && (s.st_nlink == 1 || seen.insert((s.st_dev, s.st_ino))) {
-            sum += measure(&item, &s);
+            total += measure(&item, &s);
         }
     }
-    Ok(sum)
+    total
 }

@@ -18,16 +18,16 @@ const SEARCH: Duration = Duration::from_secs(15);
 /// Time in which a node reports files that a command has just restored on it. Only a plan that would be refused waits for it.
 const REPORT: Duration = Duration::from_millis(500);
 
-/// Adds a question for each new volume with backups. `tables` contain the secrets of the plan.
+/// Adds a question for each new volume with backups. `tables` contain the changes of the plan.
 pub(super) async fn add_questions(shared: &Shared, store: &Store, tables: &Store, plan: &mut StackPlan) {
     let reported = Instant::now() + REPORT;
     let deadline = Instant::now() + SEARCH;
-    for new in new_volumes(store, plan) {
+    for new in new_volumes(store, tables, plan) {
         match find(shared, tables, &new, deadline).await {
             Ok(found) if found.is_empty() => {}
             Ok(mut found) => {
                 tokio::time::sleep_until(reported).await;
-                let still_new = new_volumes(&shared.store(), plan);
+                let still_new = new_volumes(&shared.store(), tables, plan);
                 let has_arrived =
                     |name: &String| new.names.contains(name) && still_new.iter().all(|other| !other.names.contains(name));
                 found.retain(|backup| !has_arrived(&backup.volume));

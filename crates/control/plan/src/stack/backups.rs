@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use skep_options::backup::{self, Backup};
 use skep_state::Store;
 use skep_types::backup::NODE;
-use skep_types::history::STACK_LABEL;
 use skep_types::spec::ServiceSpec;
 use skep_types::stack_plan::{Notice, ServiceAction, ServicePlan, StackPlan};
 use skep_types::volume_record::{MAX_SLOT, slot_name, slot_numbers};
@@ -37,34 +36,9 @@ fn volumes(store: &Store, spec: &ServiceSpec) -> BTreeSet<String> {
     slots.into_iter().flat_map(of).collect()
 }
 
-/// Returns the specs of a plan, followed by those of the services of their stack that it leaves as they are.
-fn specs_after<'a>(store: &'a Store, plan: &'a StackPlan) -> Vec<&'a ServiceSpec> {
-    let planned = plan.services.iter().map(|service| &service.spec);
-    let stack = planned.clone().find_map(|spec| spec.labels.get(STACK_LABEL));
-    let changed: BTreeSet<&String> = planned.clone().map(|spec| &spec.name).chain(&plan.removals).collect();
-    let deployed = stack.into_iter().flat_map(|stack| store.services_of_stack(stack)).map(|service| &service.spec);
-    planned.chain(deployed.filter(|spec| !changed.contains(&spec.name))).collect()
-}
-
-/// Returns the positions of the specs that share volumes.
-fn groups<'a>(specs: impl Iterator<Item = &'a ServiceSpec>) -> Vec<BTreeSet<usize>> {
-    let mut all: Vec<(BTreeSet<usize>, BTreeSet<&str>)> = Vec::new();
-    for (position, spec) in specs.enumerate() {
-        let mut members = BTreeSet::from([position]);
-        let mut names: BTreeSet<&str> = backup::volumes(&spec.task.container).collect();
-        let related: Vec<_> = all.extract_if(.., |(_, other)| !other.is_disjoint(&names)).collect();
-        for (other_members, other_names) in related {
-            members.extend(other_members);
-            names.extend(other_names);
-        }
-        all.push((members, names));
-    }
-    all.into_iter().filter(|(_, names)| !names.is_empty()).map(|(members, _)| members).collect()
-}
-
-/// Returns the volumes with backups that a plan creates, or gives a directory without files.
+/// Returns the volumes with backups that a plan creates, or gives a directory without files. `after` are the tables with its changes.
 #[must_use]
-pub fn new_volumes(store: &Store, plan: &StackPlan) -> Vec<NewVolumes> {
+pub fn new_volumes(store: &Store, after: &Store, plan: &StackPlan) -> Vec<NewVolumes> {
     let starts_empty = |name: &String| {
         let directory = plan.directories.iter().find(|directory| directory.volume == *name);
         directory.map_or_else(|| volume::starts_empty(store, name), |directory| !directory.has_files)
@@ -75,30 +49,21 @@ pub fn new_volumes(store: &Store, plan: &StackPlan) -> Vec<NewVolumes> {
         // The backups on a node end with its swarm.
         settings.filter(|settings| settings.dump.is_none() && !settings.to.starts_with(NODE))
     };
-    let specs = specs_after(store, plan);
-    let mut all = Vec::new();
     let mut named = BTreeSet::new();
-    for group in groups(specs.iter().copied()) {
-        let affected = group.iter().filter_map(|position| plan.services.get(*position)).filter(is_affected);
-        for spec in affected.map(|service| &service.spec) {
-            // One service makes the backups of all that share its volumes.
-            let Some(settings) = backups(spec).or_else(|| group.iter().find_map(|position| backups(specs[*position]))) else {
-                continue;
-            };
-            let is_first = |name: &String| named.insert((name.clone(), settings.to.clone()));
-            let names: Vec<String> = volumes(store, spec).into_iter().filter(starts_empty).filter(is_first).collect();
-            if !names.is_empty() {
-                // Names with placeholders have no record, and their slots may be on different nodes.
-                let plain = group.iter().flat_map(|position| backup::volumes(&specs[*position].task.container));
-                let holder = plain
-                    .filter(|other| names.iter().all(|name| name != other))
-                    .find_map(|name| store.node(store.volume(name)?.holder));
-                let node = holder.filter(|node| node.accepts_tasks()).map(|node| node.name().to_owned());
-                all.push(NewVolumes { service: spec.name.clone(), settings, names, node });
-            }
-        }
-    }
-    all
+    let find = |ServicePlan { spec, .. }: &ServicePlan| {
+        let own = volumes(store, spec);
+        // One service makes the backups of all that share its volumes.
+        let shared = || volume::tied(after, own.clone()).users.iter().find_map(|user| backups(&user.service.spec));
+        let settings = backups(spec).or_else(shared)?;
+        let is_first = |name: &String| named.insert((name.clone(), settings.to.clone()));
+        let names: Vec<String> = own.into_iter().filter(starts_empty).filter(is_first).collect();
+        let others = volume::tied(after, [names.first()?.clone()]).volumes;
+        let holder =
+            others.iter().filter(|other| !names.contains(other)).find_map(|name| store.node(store.volume(name)?.holder));
+        let node = holder.filter(|node| node.accepts_tasks()).map(|node| node.name().to_owned());
+        Some(NewVolumes { service: spec.name.clone(), settings, names, node })
+    };
+    plan.services.iter().filter(is_affected).filter_map(find).collect()
 }
 
 /// Warns about the services whose volumes are on the node that should keep their backups.

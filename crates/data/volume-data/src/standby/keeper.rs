@@ -170,9 +170,9 @@ impl Keeper {
                      the node with a constraint"
                 )));
             }
-            let has_files = || std::fs::read_dir(&volume.mountpoint).is_ok_and(|mut entries| entries.next().is_some());
             let is_unrecorded = volume.stamp.generation == 0 && volume.stamp.origin.0 != 0;
-            if (is_unrecorded || engine.volumes.has_other_directory(name)) && has_files() {
+            if (is_unrecorded || engine.volumes.has_other_directory(name)) && engine.volumes.has_content(&volume) == Some(true)
+            {
                 return Err(conflict(format!(
                     "a takeover would replace its own volume {name}: remove that volume there, or exclude the node with a constraint"
                 )));
@@ -186,8 +186,7 @@ impl Keeper {
         let after = lock(&self.state).stored.duty.left_at?.after(CLOCK_ERROR).0;
         let engine = &self.around.engine;
         self.volumes.iter().find_map(|name| {
-            let directory = engine.volumes.directory_path(name)?;
-            let file = directory.join(skep_archive::changed_after(&directory, after).ok()??);
+            let file = skep_archive::changed_after(&engine.volumes.directory_path(name)?, after).ok()??;
             Some(format!(
                 "{} has changed since the failover, so the volume does not return: save that change, and run skep volume move {name} {}",
                 file.display(),

@@ -147,7 +147,7 @@ impl Engine {
                 let driver = mount.volume_driver.clone().unwrap_or_default();
                 let new = VolumeParameters { name, labels, anonymous, options, driver };
                 let point = self.volume_mount(new, &mount.target, rw, !mount.no_copy, out).await?;
-                Ok(MountPoint { subpath, ..point })
+                Ok(if self.volumes.is_whole_file(&mount.source, &subpath) { point } else { MountPoint { subpath, ..point } })
             }
             MountKind::Tmpfs => {
                 let mode = (mount.tmpfs_mode > 0).then(|| format!("mode={:o}", mount.tmpfs_mode));

@@ -6,17 +6,19 @@
 //! ```
 //!
 //! Nothing is stored in the directory. Another one at its path counts as other files, so no task starts with a mount point or a new clone.
+//! A single file is known by its directory, because editors replace files.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use skep_archive::{Access, Directory};
+use skep_types::OriginId;
 use skep_types::container::VolumeInfo;
-use skep_types::directory::{DirectoryId, HostDirectory, belongs_to_host, is_placeholder};
+use skep_types::directory::{DirectoryId, HostDirectory, belongs_to_host, is_file_volume, is_placeholder};
 use skep_types::stamp::{Stamp, VolumeClaim};
 use skep_types::volume::DIRECTORY_LABEL;
 
@@ -55,22 +57,42 @@ pub(super) fn identify(dir: &Directory) -> io::Result<DirectoryId> {
     dir.identity().map(|(inode, born)| DirectoryId { inode, born })
 }
 
-/// Opens a directory of the user. A missing one is created as for a bind mount.
-fn open_or_create(path: &str) -> io::Result<Directory> {
-    match Directory::open(Path::new(path)) {
-        Err(e) if e.kind() == io::ErrorKind::NotFound => {
-            fs::create_dir_all(path).and_then(|()| Directory::open(Path::new(path)))
-        }
+/// Opens the path of a volume.
+pub(super) fn open(name: &str, path: &str) -> io::Result<Directory> {
+    if is_file_volume(name) { Directory::around(Path::new(path)) } else { Directory::open(Path::new(path)) }
+}
+
+/// Returns the directory that has the files of a volume at this path.
+pub(super) fn folder<'a>(name: &str, path: &'a str) -> &'a Path {
+    Path::new(path).parent().filter(|_parent| is_file_volume(name)).unwrap_or(Path::new(path))
+}
+
+/// Like [`open`], but creates a missing directory as for a bind mount.
+fn open_or_create(name: &str, path: &str) -> io::Result<Directory> {
+    match open(name, path) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => fs::create_dir_all(folder(name, path)).and_then(|()| open(name, path)),
         opened => opened,
     }
 }
 
+/// Returns the last part of the path, if a volume is a single file.
+pub(super) fn file_name<'a>(name: &str, path: &'a str) -> Option<&'a str> {
+    path.rsplit('/').next().filter(|_last| is_file_volume(name))
+}
+
+/// True if a file is not empty, or a directory has more than placeholders.
+pub(super) fn has_content(path: &Path) -> io::Result<bool> {
+    let found = fs::metadata(path)?;
+    let is_placeholder = |entry: fs::DirEntry| is_placeholder(entry.file_name().as_encoded_bytes());
+    Ok(if found.is_dir() { !fs::read_dir(path)?.all(|entry| entry.is_ok_and(is_placeholder)) } else { found.len() > 0 })
+}
+
 /// Opens a directory for files that return to it. One above it may have been all that kept other users out, so missing ones get the access
 /// in `parents`, or else are private.
-pub(super) fn open_for_return(path: &str, parents: &BTreeMap<String, Access>) -> io::Result<Directory> {
+pub(super) fn open_for_return(name: &str, path: &str, parents: &BTreeMap<String, Access>) -> io::Result<Directory> {
     let missing: Vec<&Path> = Path::new(path).ancestors().skip(1).take_while(|parent| !parent.exists()).collect();
     let created = missing.iter().rev().map(|parent| Directory::create(parent)).collect::<io::Result<Vec<_>>>()?;
-    let dir = open_or_create(path)?;
+    let dir = open_or_create(name, path)?;
     // The outermost one is the last, so that no other user can change the path meanwhile.
     for (parent, opened) in missing.iter().zip(created.iter().rev()) {
         if let Some(access) = parent.to_str().and_then(|parent| parents.get(parent)) {
@@ -122,7 +144,11 @@ impl VolumeStore {
     /// Looks at the path of a volume. `None` if its files are in the data root.
     pub(super) fn directory_state(&self, name: &str) -> Option<DirectoryState> {
         let StoredDirectory { directory, replacement } = self.directory(name)?;
-        Some(match Directory::open(Path::new(&directory.path)).and_then(|dir| identify(&dir)) {
+        let found = open(name, &directory.path).and_then(|dir| {
+            file_name(name, &directory.path).map(|file| dir.open_file(file)).transpose()?;
+            identify(&dir)
+        });
+        Some(match found {
             _ if replacement.is_some() => DirectoryState::Changing,
             Ok(id) if id == directory.id => DirectoryState::Intact,
             Ok(id) => DirectoryState::Replaced(id),
@@ -163,9 +189,14 @@ impl VolumeStore {
         self.directory_problem(name).map_or(Ok(()), |text| Err(conflict(text)))
     }
 
+    /// True if a part of a volume is the single file at its mount point.
+    pub(crate) fn is_whole_file(&self, name: &str, subpath: &str) -> bool {
+        self.directory(name).is_some_and(|stored| file_name(name, &stored.directory.path) == Some(subpath))
+    }
+
     /// Returns a missing path below the directory of a volume. It is created, as for a bind mount.
     pub(crate) fn missing_part(&self, name: &str, subpath: &str) -> Option<PathBuf> {
-        let is_intact = self.directory_state(name)? == DirectoryState::Intact;
+        let is_intact = self.directory_state(name)? == DirectoryState::Intact && !is_file_volume(name);
         let part = Path::new(&self.directory(name)?.directory.path).join(subpath);
         (is_intact && !part.exists()).then_some(part)
     }
@@ -191,8 +222,8 @@ impl VolumeStore {
     /// Those of [`adopt_directory`](Self::adopt_directory).
     pub fn adopt_if_free(&self, name: &str, path: &str, parents: &BTreeMap<String, Access>) -> Result<()> {
         let is_free = || {
-            let names = open_for_return(path, parents).and_then(|dir| dir.names());
-            names.is_ok_and(|names| names.iter().all(|name| is_placeholder(name)))
+            let is_empty = |dir: Directory| Ok(dir.names()?.is_empty() || !has_content(Path::new(path))?);
+            open_for_return(name, path, parents).and_then(is_empty).unwrap_or(false)
         };
         let is_taken = crate::lock(&self.directories).values().any(|other| Path::new(path).starts_with(&other.directory.path));
         let is_of_host = belongs_to_host(Path::new(path)) && Path::new(path).exists();
@@ -209,7 +240,13 @@ impl VolumeStore {
     pub fn adopt_directory(&self, name: &str, path: &str) -> Result<DirectoryId> {
         let failed = |e: io::Error| internal(&format!("use {path} for volume {name}"), e);
         let _turn = crate::lock(&self.replacing);
-        let directory = open_or_create(path).and_then(|dir| self.locate(path, &dir)).map_err(failed)?;
+        let dir = open_or_create(name, path).map_err(failed)?;
+        let directory = self.locate(path, &dir).map_err(failed)?;
+        let missing = match file_name(name, path).map(|file| (file, dir.open_file(file))) {
+            Some((file, Err(e))) if e.kind() == io::ErrorKind::NotFound => Some(file),
+            Some((_, Err(e))) => return Err(failed(e)),
+            _ => None,
+        };
         let (info, _) = self.create(VolumeParameters { name: name.to_owned(), ..VolumeParameters::default() })?;
         let volume = self.root.join(name);
         let id = directory.id;
@@ -218,11 +255,12 @@ impl VolumeStore {
             Some(old) if old.replacement.is_some() => {
                 return Err(conflict(format!("use {path} for volume {name}: its files are being replaced: try again")));
             }
-            Some(old) if old.directory.id == id => {}
+            Some(old) if old.directory.id == id && missing.is_none() => {}
             Some(_) => {
-                // The report has this stamp already, so an interruption changes nothing.
+                // The report has the stamp of another directory already, so an interruption changes nothing.
+                let origin = if missing.is_some() { OriginId(u128::from_le_bytes(crate::random()?)) } else { id.origin() };
                 unless_missing(fs::remove_file(volume.join(MOVED))).map_err(failed)?;
-                self.stamp(name, |_| Stamp { origin: id.origin(), generation: 0 })?;
+                self.stamp(name, |_| Stamp { origin, generation: 0 })?;
             }
             None if info.is_plain() && unless_missing(fs::remove_dir(&data)).is_ok() => {}
             None => {
@@ -230,6 +268,10 @@ impl VolumeStore {
                     format!("use {path} for volume {name}: this node has other files under that name: remove the volume");
                 return Err(conflict(text));
             }
+        }
+        if let Some(file) = missing {
+            let created = dir.create_file(file).and_then(|file| file.set_permissions(fs::Permissions::from_mode(0o644)));
+            created.map_err(failed)?;
         }
         self.store_directory(name, StoredDirectory { directory, replacement: None }).map_err(failed)?;
         crate::lock(&self.volumes).entry(name.to_owned()).and_modify(|info| describe(info, path));

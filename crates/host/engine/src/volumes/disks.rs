@@ -5,6 +5,7 @@ use std::io;
 use std::path::Path;
 
 use super::VolumeStore;
+use super::directories::folder;
 
 /// The errors of the last check, each with its path.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -23,7 +24,8 @@ impl VolumeStore {
         let root = self.root.parent().and_then(&mut error).or_else(|| error(&self.root));
         let stored = crate::lock(&self.directories).clone();
         let elsewhere = stored.into_iter().filter(|(_, stored)| stored.directory.is_on_other_disk);
-        let directories = elsewhere.filter_map(|(name, stored)| Some((name, error(Path::new(&stored.directory.path))?)));
+        let directories =
+            elsewhere.filter_map(|(name, stored)| error(folder(&name, &stored.directory.path)).map(|error| (name, error)));
         let errors = DiskErrors { root, directories: directories.collect() };
         if std::mem::replace(&mut *crate::lock(&self.disk_errors), errors.clone()) != errors {
             for error in errors.root.iter().chain(errors.directories.values()) {

@@ -14,9 +14,10 @@ use serde::{Deserialize, Serialize};
 use skep_archive::Directory;
 use skep_archive::pass::TreeReceiver;
 use skep_types::MoveId;
+use skep_types::directory::is_file_volume;
 
 use super::VolumeStore;
-use super::directories::{DirectoryState, StoredDirectory, open_for_return};
+use super::directories::{DirectoryState, StoredDirectory, file_name, folder, open, open_for_return};
 use super::kept::{LASTING, MOVED, STAMP, unless_missing};
 use super::replaced::copy_tree;
 use crate::files::write_json;
@@ -52,6 +53,11 @@ impl VolumeStore {
         }
         if !received.exists() {
             return Err(io::Error::new(io::ErrorKind::NotFound, "they are no longer there"));
+        }
+        if let Some(stored) = self.directory(name)
+            && let Some(file) = file_name(name, &stored.directory.path)
+        {
+            Directory::of_daemon(received)?.open_file(file).map_err(|e| io::Error::new(e.kind(), format!("{file}: {e}")))?;
         }
         let incoming = self.root.join(name).join(INCOMING);
         let kept = self.kept(id, name);
@@ -97,7 +103,7 @@ impl VolumeStore {
         let Replacement { aside: Some(aside), is_emptied: false, .. } = replacement else { return Ok(false) };
         if aside.exists() {
             let from = Directory::of_daemon(&aside)?;
-            let dir = Directory::open(Path::new(&directory.path))?;
+            let dir = open(name, &directory.path)?;
             // A directory on another disk still has all of its files.
             if from.has_mount_of(&dir)? {
                 from.move_contents(&dir)?;
@@ -116,7 +122,7 @@ impl VolumeStore {
             // The daemon was killed before it had the new files.
             return self.record_step(name, None);
         }
-        let dir = open_for_return(&directory.path, &Default::default())?;
+        let dir = open_for_return(name, &directory.path, &Default::default())?;
         let found = self.locate(&directory.path, &dir)?;
         if found.id != directory.id {
             if replacement.is_emptied || replacement.aside.is_none() {
@@ -142,6 +148,15 @@ impl VolumeStore {
         }
         match &replacement.source {
             None => {}
+            Some(source) if found.is_on_other_disk && is_file_volume(name) => {
+                // A receiver would change the directory of the file, and could create any entry there.
+                let (parent, step) = (folder(name, &directory.path), format!(".skep-{name}"));
+                let leftover = Directory::around(&parent.join(&step))?;
+                leftover.clear()?;
+                copy_tree(source, TreeReceiver::into_empty(dir.create_below(&step)?), &|| false)?;
+                dir.below(&step)?.move_contents(&dir)?;
+                leftover.clear()?;
+            }
             Some(source) if found.is_on_other_disk => {
                 dir.clear()?;
                 copy_tree(source, TreeReceiver::into_empty(dir), &|| false)?;

@@ -7,14 +7,13 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use skep_types::container::VolumeInfo;
-use skep_types::directory::is_placeholder;
 use skep_types::spec::Labels;
 use skep_types::stamp::{Admission, MAX_VOLUMES, NodeVolume, NodeVolumes, Stamp, VolumeClaim, VolumeFiles};
 use skep_types::volume::is_on_disk;
 use skep_types::{MoveId, OriginId};
 use tokio::sync::watch;
 
-use super::directories::DirectoryState;
+use super::directories::{DirectoryState, has_content};
 use super::{RECORD_FILE, VolumeParameters, VolumeStore};
 use crate::error::{Code, EngineError, Result, internal, not_found};
 use crate::files::{read_json, write_json, write_with_copy};
@@ -66,13 +65,16 @@ impl VolumeStore {
         exists.then(|| VolumeFiles { stamp: info.stamp, installed: self.installed_by(&info.name) })
     }
 
+    /// True if a volume has files, and false if it is empty. `None` if it cannot be read.
+    pub fn has_content(&self, info: &VolumeInfo) -> Option<bool> {
+        match self.directory(&info.name) {
+            Some(_) => has_content(Path::new(&info.mountpoint)).ok(),
+            None => Some(std::fs::read_dir(&info.mountpoint).ok()?.next().is_some()),
+        }
+    }
+
     fn describe(&self, name: &str, info: Option<&VolumeInfo>) -> NodeVolume {
         let directory = self.directory_state(name);
-        let is_directory = directory.is_some();
-        let is_placeholder = |entry: std::fs::DirEntry| is_directory && is_placeholder(entry.file_name().as_encoded_bytes());
-        let is_empty = |info: &VolumeInfo| {
-            std::fs::read_dir(&info.mountpoint).is_ok_and(|mut all| all.all(|entry| entry.is_ok_and(is_placeholder)))
-        };
         let files = info.and_then(|info| self.files(info, directory));
         // With the entry, the managers would continue with whatever is at the path: a mount point, or a directory before its restore.
         let is_lost = matches!(directory, Some(DirectoryState::Missing | DirectoryState::Replaced(_)));
@@ -80,7 +82,7 @@ impl VolumeStore {
         let is_unrecorded = files.is_some_and(|files| files.stamp.generation == 0);
         NodeVolume {
             files,
-            is_empty: info.is_some_and(|info| is_unrecorded && info.is_plain() && is_empty(info)),
+            is_empty: info.is_some_and(|info| is_unrecorded && info.is_plain() && self.has_content(info) == Some(false)),
             has_options: info.is_some_and(|info| !info.is_plain()),
             has_failed: info.is_some_and(VolumeInfo::is_plain) && self.disk_error(name).is_some(),
             discarded: if is_lost { None } else { discarded },

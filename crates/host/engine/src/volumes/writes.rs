@@ -31,7 +31,7 @@ impl Engine {
     /// Blocks.
     pub fn watch_writes(self: &Arc<Self>, sender: TreeSender, dir: &Path) -> TreeSender {
         let sender = sender.written_by(Arc::new(Writers { engine: Arc::downgrade(self), dir: dir.to_owned() }));
-        match self.runtime.watch_writes(dir) {
+        match self.runtime.watch_writes(dir.parent().filter(|_parent| dir.is_file()).unwrap_or(dir)) {
             Ok(disk) => sender.watching(disk),
             Err(error) => {
                 tracing::info!(dir = %dir.display(), %error, "volumes: changed files are read completely, because their disk cannot be watched");

@@ -66,13 +66,16 @@ impl Directory {
         Ok(place(self.describe()?) == place(other.describe()?))
     }
 
-    /// Moves all entries to a directory on the same mount, and gives it the owner and mode of this one. Can be repeated.
+    /// Moves all entries to a directory on the same mount, and gives it the owner and mode of this one. One [around](Self::around) a file
+    /// gets only that file. Can be repeated.
     ///
     /// # Errors
     /// Those of the disk. Some entries may have moved.
     pub fn move_contents(&self, to: &Self) -> io::Result<()> {
-        to.set_access(self.access()?)?;
-        for name in self.names()? {
+        if to.only.is_none() {
+            to.set_access(self.access()?)?;
+        }
+        for name in self.names()?.into_iter().filter(|name| to.shows(name)) {
             renameat(&self.fd, os(&name), &to.fd, os(&name))?;
         }
         to.sync().and_then(|()| self.sync())

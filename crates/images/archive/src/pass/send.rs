@@ -145,10 +145,11 @@ impl TreeSender {
     /// # Errors
     /// Those of [`pass`](Self::pass).
     pub fn begin_pass(&self, dir: &Path, is_over: &dyn Fn() -> bool, out: &mut impl FrameOutput) -> io::Result<OpenPass> {
-        let root = Directory::of_daemon(dir)?.into_fd();
+        let tree = Directory::tree(dir)?;
+        let root = tree.fd();
         let began = SystemTime::now();
         // Only the first write to a mapped page after a sync changes the time of its file.
-        syncfs(reopen(&root)?)?;
+        syncfs(reopen(root)?)?;
         // After the sync, all changes so far have been reported.
         let read = |watch: &Watch| {
             let (written, first) = watch.log.read(watch.first, Instant::now());
@@ -156,8 +157,8 @@ impl TreeSender {
         };
         let (written, watch) = self.watch.as_ref().map(read).unzip();
         let sent = Sent::new(&self.list, &self.sources);
-        let found = survey(&root, &sent, began, written.as_ref())?;
-        let reading = Reading { root: &root, sent: &sent, began, is_over, written, direct: OnceCell::new() };
+        let found = survey(&tree, &sent, began, written.as_ref())?;
+        let reading = Reading { root, sent: &sent, began, is_over, written, direct: OnceCell::new() };
         out.put(Frame::Begin { base: self.digest, block: self.list.block })?;
         let continued = |path: &[u8], new: &Entry| self.list.entries.get(path).filter(|old| new.continues(old));
         for (path, new) in found.iter().filter(|(path, _)| self.list.entries.contains_key(*path)) {

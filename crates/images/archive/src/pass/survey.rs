@@ -14,6 +14,7 @@ use rustix::io::Errno;
 use super::list::{Entry, FileList, Kind, MAX_FILES};
 use super::scan::{describe, named, open_path, split, too_many};
 use super::written::{Inode, Layout, Written};
+use crate::directory::Directory;
 use crate::pack::is;
 use crate::root::{names, open_entry, os};
 use crate::walk::MAX_DEPTH;
@@ -137,10 +138,11 @@ fn stale<'a>(root: &OwnedFd, paths: &[(&'a [u8], &Source)], written: Option<&Wri
 }
 
 /// Returns the paths that may differ from those that were sent. Regular files have neither blocks nor attributes yet.
-pub(super) fn survey(root: &OwnedFd, sent: &Sent<'_>, began: SystemTime, written: Option<&Written>) -> io::Result<Changes> {
+pub(super) fn survey(tree: &Directory, sent: &Sent<'_>, began: SystemTime, written: Option<&Written>) -> io::Result<Changes> {
+    let root = tree.fd();
     let is_local = LOCAL.contains(&(fstatfs(root)?.f_type as u32));
     let local = is_local.then_some(fstat(root)?.st_dev);
-    let mut survey = Survey { root, sent, began, local, changes: Changes::new(), count: sent.0.len() };
+    let mut survey = Survey { tree, sent, began, local, changes: Changes::new(), count: sent.0.len() };
     if sent.get(b"").is_none() {
         survey.look(b"")?;
     }
@@ -153,7 +155,7 @@ pub(super) fn survey(root: &OwnedFd, sent: &Sent<'_>, began: SystemTime, written
 }
 
 struct Survey<'a> {
-    root: &'a OwnedFd,
+    tree: &'a Directory,
     sent: &'a Sent<'a>,
     began: SystemTime,
     /// The device of the tree, if its file system is one of [`LOCAL`].
@@ -169,7 +171,7 @@ impl Survey<'_> {
         if self.changes.contains_key(path) {
             return Ok(());
         }
-        self.visit(path, open_path(self.root, path, OFlags::PATH | OFlags::NOFOLLOW))
+        self.visit(path, open_path(self.tree.fd(), path, OFlags::PATH | OFlags::NOFOLLOW))
     }
 
     /// Describes a path, and the new paths below it.
@@ -204,7 +206,7 @@ impl Survey<'_> {
             source.stamp.take_if(|_| self.local != Some(stat.st_dev));
             for name in names(&item).map_err(fail)? {
                 let child = if path.is_empty() { name.clone() } else { [path, b"/", &name].concat() };
-                if self.sent.get(&child).is_none() {
+                if self.sent.get(&child).is_none() && self.tree.shows(&child) {
                     self.visit(&child, open_entry(&item, os(&name)))?;
                 }
             }

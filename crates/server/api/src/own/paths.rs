@@ -66,10 +66,13 @@ fn read(path: &Path) -> std::io::Result<HostPath> {
     })
 }
 
-/// Returns the directory at a path if it exists, or the reason why the path cannot be a volume.
+/// Returns the directory at a path or of a file if that exists, or the reason why the path cannot be a volume.
 fn fit(path: &Path, data_root: &Path) -> std::io::Result<Result<Option<DirectoryId>, Unfit>> {
     // A missing directory would be created on the file system of its parent.
     let existing = path.ancestors().find(|path| path.symlink_metadata().is_ok()).unwrap_or(path);
+    let is_file = path.symlink_metadata().is_ok_and(|found| found.is_file());
+    let is_there = existing == path;
+    let existing = path.parent().filter(|_parent| is_file).unwrap_or(existing);
     if !existing.is_dir() {
         return Ok(Err(Unfit::NoDirectory));
     }
@@ -80,7 +83,7 @@ fn fit(path: &Path, data_root: &Path) -> std::io::Result<Result<Option<Directory
     let real = dir.real_path()?.join(path.strip_prefix(existing).unwrap_or(path));
     let data_root = data_root.canonicalize()?;
     // A missing one, such as /etc/pihole, would have only the files of its services.
-    let is_of_host = if existing == path { belongs_to_host(&real) } else { is_system(&real) };
+    let is_of_host = if is_there { belongs_to_host(&real) } else { is_system(&real) };
     if is_of_host || real.starts_with(&data_root) || data_root.starts_with(&real) {
         return Ok(Err(Unfit::OfHost));
     }
@@ -88,7 +91,7 @@ fn fit(path: &Path, data_root: &Path) -> std::io::Result<Result<Option<Directory
         return Ok(Err(unfit));
     }
     let (inode, born) = dir.identity()?;
-    Ok(Ok((existing == path).then_some(DirectoryId { inode, born })))
+    Ok(Ok(is_there.then_some(DirectoryId { inode, born })))
 }
 
 /// Checks the file system of a path, and those below it.
@@ -131,12 +134,16 @@ mod tests {
     }
 
     #[test]
-    fn files_and_parts_of_the_host_are_unfit() {
+    fn links_to_files_and_parts_of_the_host_are_unfit() {
         let dir = tempfile::tempdir().unwrap();
         let at = |name: &str| dir.path().join(name);
         std::fs::create_dir(at("root")).and_then(|()| std::fs::write(at("file"), "")).unwrap();
         std::os::unix::fs::symlink("/etc", at("link")).unwrap();
-        let found = ["file", "file/below", "link", "root/volumes", ""].map(|name| fit(&at(name), &at("root")).unwrap().err());
+        std::os::unix::fs::symlink("file", at("to-file")).unwrap();
+        assert_eq!(fit(&at("file"), &at("root")).unwrap().is_ok(), fit(&at("new"), &at("root")).unwrap().is_ok());
+        assert_eq!(fit(Path::new("/etc/passwd"), &at("root")).unwrap(), Err(Unfit::OfHost));
+        let found =
+            ["file/below", "to-file", "link", "root/volumes", ""].map(|name| fit(&at(name), &at("root")).unwrap().err());
         assert_eq!(found, [Unfit::NoDirectory, Unfit::NoDirectory, Unfit::OfHost, Unfit::OfHost, Unfit::OfHost].map(Some));
         assert_ne!(fit(&at("link/of-no-package"), &at("root")).unwrap(), Err(Unfit::OfHost));
     }

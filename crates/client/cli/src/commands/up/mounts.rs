@@ -230,16 +230,6 @@ pub(super) fn decide(stack: &mut Stack, surroundings: &Surroundings<'_>) -> Moun
                     }
                 }
                 _ => {
-                    if is_local
-                        && mount["ReadOnly"] != true
-                        && outer == Some(&*path)
-                        && (surroundings.examine)(&path) == LocalPath::File
-                    {
-                        note(format!(
-                            "{} is writable, so it stays on this node. With :ro, it is sent to any node",
-                            shown(&path)
-                        ));
-                    }
                     // A change of this option alone must not replace tasks.
                     let is_created = surroundings.in_use.get(text(&mount["Source"])) != Some(&false);
                     if is_created && mount["BindOptions"]["CreateMountpoint"].is_null() {

@@ -5,7 +5,7 @@ use skep_types::OriginId;
 use skep_types::directory::{DirectoryId, HostDirectory, MAX_DIRECTORIES, Unfit};
 use skep_types::object::{Cluster, Node};
 use skep_types::spec::ClusterSpec;
-use skep_types::stack_plan::{PlacementCause, PlannedDirectory};
+use skep_types::stack_plan::{PathFact, PlacementCause, PlannedDirectory};
 use skep_types::stamp::{NodeVolume, Stamp, VolumeFiles};
 
 use super::compose::{carry_out, goal, service, swarm, ties};
@@ -84,6 +84,36 @@ fn writable_directory_becomes_a_volume_without_a_tie() {
     assert_eq!(plan.directories, [directory]);
     let again = deploy(&deployed(true), project("/shop", Ok(Some(id(7)))));
     assert!(!again.has_services() && !again.has_objects() && again.notices.is_empty(), "{again:?}");
+}
+
+#[test]
+fn writable_file_is_the_only_entry_of_a_volume_that_keeps_its_name_without_the_file() {
+    let with = |fact: PathFact| {
+        let mut goal = project("/shop", Ok(Some(id(7))));
+        goal.services.truncate(1);
+        let facts = goal.facts.as_mut().unwrap();
+        facts.volumes.insert(PATH.to_owned(), "shop_data-0123abcd".to_owned());
+        facts.paths.insert(PATH.to_owned(), [(MANAGER, fact)].into());
+        goal
+    };
+    let mut store = swarm();
+    let plan = deploy(&store, with(PathFact::Filled { inode: 1, changed: (1, 1), size: Some(0) }));
+    let name = "shop_data-0123abcd.file";
+    assert_eq!((sources(&plan), ties(&plan), plan.directories[0].has_files), (vec![format!("{name} data")], vec![None], false));
+    let record = crate::volume::record_at(&store, name, MANAGER, Time(1));
+    edit_manager(&mut store, |node| drop(node.volumes.insert(name.to_owned(), record)));
+    assert_eq!(sources(&deploy(&store, with(PathFact::Missing))), sources(&plan));
+    assert_eq!(sources(&deploy(&store, with(PathFact::Empty))), ["shop_data-0123abcd"], "a directory has taken its place");
+}
+
+#[test]
+fn project_is_a_volume_unless_it_contains_the_backups() {
+    let mut goal = project("/shop", Ok(Some(id(7))));
+    goal.facts.as_mut().unwrap().project = Some(PATH.to_owned());
+    let mut store = swarm();
+    assert_eq!(ties(&deploy(&store, goal.clone())), [None; 2]);
+    set_target(&mut store, Some("/shop/data/backups"));
+    assert_eq!(deploy(&store, goal).placements[0].1, PlacementCause::Bind(PATH.to_owned(), Unfit::OfHost));
 }
 
 #[test]
@@ -243,7 +273,11 @@ fn backups_are_searched_for_all_slots_and_all_services_that_share_volumes() {
     services[2].spec.mode = ServiceMode::Replicated { replicas: 2 };
     let mut store = swarm();
     set_target(&mut store, Some("s3://b"));
-    let names = |store: &Store, plan| new_volumes(store, plan).into_iter().flat_map(|new| new.names).collect::<Vec<_>>();
+    let names = |store: &Store, plan: &StackPlan| {
+        let mut after = store.clone();
+        carry_out(&mut after, plan);
+        new_volumes(store, &after, plan).into_iter().flat_map(|new| new.names).collect::<Vec<_>>()
+    };
     let plan = deploy(&store, goal(services.clone(), &[]));
     assert_eq!(names(&store, &plan), ["one", "two", "q-1", "q-2"]);
     carry_out(&mut store, &plan);

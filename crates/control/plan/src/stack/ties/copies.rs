@@ -54,7 +54,7 @@ impl NodeFinder<'_> {
         }
     }
 
-    fn answer(&self, path: &str, node: NodeId) -> Option<&PathFact> {
+    pub(super) fn answer(&self, path: &str, node: NodeId) -> Option<&PathFact> {
         self.facts.paths.get(path)?.get(&node)
     }
 

@@ -1,4 +1,4 @@
-//! Turns the writable directories of a node into volumes. Their services then need no tie, and everything else about volumes applies.
+//! Turns the writable directories and files of a node into volumes. Their services then need no tie, and everything else about volumes applies.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -6,16 +6,17 @@ use std::path::Path;
 use skep_options::volume::has_many_tasks;
 use skep_options::{EXPIRES, VOLUME_SHARED, backup, protect, standby};
 use skep_state::{Op, Store, VolumeChanges};
-use skep_types::directory::{HostDirectory, MAX_DIRECTORIES, Unfit};
+use skep_types::directory::{HostDirectory, MAX_DIRECTORIES, Unfit, file_volume, is_file_volume};
 use skep_types::history::STACK_LABEL;
 use skep_types::object::{Node, NodeState};
 use skep_types::spec::{BindOptions, Labels, Mount, MountKind, ServiceSpec};
 use skep_types::stack_plan::{Notice, PathFact, PlacementCause, PlannedDirectory, Question, StackService};
-use skep_types::stamp::{ClaimedFiles, NodeVolume};
+use skep_types::stamp::ClaimedFiles;
 use skep_types::{NodeId, Time};
 
 use super::NodeFinder;
 use super::users::{local_volumes, path_of};
+use crate::protection::has_previous_manager;
 use crate::volume::{generation, has_files, is_missing, is_unconfirmed, record_at, users};
 
 /// Returns the operations after which the tables are as if a node had adopted a directory. For forecasts.
@@ -45,6 +46,7 @@ fn binds<'a>(spec: &'a ServiceSpec, path: &'a str) -> impl Iterator<Item = &'a M
 
 /// Lets the users of a path mount a volume instead, as they do when another computer deploys them. `root` is the path of the whole volume.
 fn convert(services: &mut [StackService], path: &str, volume: &str, root: &str) {
+    let root = Path::new(root).parent().filter(|_parent| is_file_volume(volume)).unwrap_or(Path::new(root));
     for StackService { spec, paths, .. } in services.iter_mut().filter(|service| service.paths.contains(path)) {
         paths.remove(path);
         let volume_labels: Labels =
@@ -80,22 +82,44 @@ fn convert(services: &mut [StackService], path: &str, volume: &str, root: &str) 
 
 impl<'a> NodeFinder<'a> {
     fn planned(&self, volume: &str, node: NodeId, path: &str) -> PlannedDirectory {
-        let has_files =
-            matches!(self.facts.paths.get(path).and_then(|answers| answers.get(&node)), Some(PathFact::Filled { .. }));
+        let has_files = matches!(self.answer(path, node), Some(PathFact::Filled { size, .. }) if *size != Some(0));
         PlannedDirectory { volume: volume.to_owned(), node, path: path.to_owned(), has_files }
     }
 
+    /// True if a node has a regular file at a path, and false if it has anything else.
+    fn is_file(&self, path: &str, node: NodeId) -> Option<bool> {
+        match self.answer(path, node)? {
+            PathFact::Filled { size, .. } => Some(size.is_some()),
+            PathFact::Empty => Some(false),
+            PathFact::Missing | PathFact::Failed(_) => None,
+        }
+    }
+
+    fn is_in_project(&self, path: &str) -> bool {
+        self.facts.project.as_ref().is_some_and(|project| Path::new(path).starts_with(project))
+    }
+
     /// Returns the nodes that have a directory for a volume.
-    fn directories_of(&self, volume: &'a str) -> impl Iterator<Item = (&'a Node, &'a HostDirectory)> + use<'a> {
-        self.store.nodes_with_volume(volume).filter_map(move |(node, _)| Some((&**node, node.directory(volume)?)))
+    fn directories_of<'b>(&self, volume: &'b str) -> impl Iterator<Item = (&'b Node, &'b HostDirectory)> + use<'b>
+    where
+        'a: 'b,
+    {
+        let store: &'b Store = self.store;
+        store.nodes_with_volume(volume).filter_map(move |(node, _)| Some((&**node, node.directory(volume)?)))
     }
 
     /// Returns the volume that has the files of a path already, and the path of all of it.
-    fn existing(&self, path: &'a str, name: &'a str, services: &[StackService]) -> Option<(&'a str, &'a str)> {
+    fn existing(&self, path: &'a str, name: &str, services: &[StackService]) -> Option<(String, &'a str)> {
         let store = self.store;
-        let is_usable =
-            |(node, volume): (&std::sync::Arc<Node>, NodeVolume)| has_files(&volume) || node.directory(name).is_some();
-        if store.volume(name).is_some() || store.nodes_with_volume(name).any(is_usable) {
+        let exists = |name: &String| {
+            store.volume(name).is_some()
+                || store.nodes_with_volume(name).any(|(node, volume)| has_files(&volume) || node.directory(name).is_some())
+        };
+        // A user may have put a file in the place of the directory that was created for its mount.
+        let is_file = self.is_file(path, self.facts.manager).filter(|_is_file| self.is_in_project(path));
+        let suits = |name: &String| is_file.is_none_or(|is_file| is_file == is_file_volume(name));
+        let own = [name.to_owned(), file_volume(name)].into_iter().filter(suits).filter(exists);
+        if let Some(name) = own.min_by_key(|name| users(store, name).is_empty()) {
             return Some((name, path));
         }
         // It may be that of another stack, or of an outer directory.
@@ -103,7 +127,7 @@ impl<'a> NodeFinder<'a> {
         deployed.flat_map(|service| local_volumes(&service.spec)).find_map(|volume| {
             let (_, directory) =
                 self.directories_of(volume).find(|(_, directory)| Path::new(path).starts_with(&directory.path))?;
-            Some((volume, directory.path.as_str()))
+            Some((volume.to_owned(), directory.path.as_str())).filter(|(name, root)| *root != path || suits(name))
         })
     }
 
@@ -112,14 +136,14 @@ impl<'a> NodeFinder<'a> {
         for (path, name) in self.volumes {
             let Some(user) = services.iter().find(|service| service.paths.contains(path)) else { continue };
             let Some((volume, root)) = self.existing(path, name, services) else { continue };
-            self.compare(&user.spec, volume, root);
-            self.explain(services, path, volume);
-            convert(services, path, volume, root);
+            self.compare(&user.spec, &volume, root);
+            self.explain(services, path, &volume);
+            convert(services, path, &volume, root);
         }
     }
 
     /// Compares the directory at a path with the files that the swarm uses for its volume.
-    fn compare(&mut self, spec: &ServiceSpec, volume: &'a str, path: &str) {
+    fn compare(&mut self, spec: &ServiceSpec, volume: &str, path: &str) {
         let service = spec.name.as_str();
         let store = self.store;
         let manager = self.facts.manager;
@@ -149,9 +173,8 @@ impl<'a> NodeFinder<'a> {
         }
         let own = holder.and_then(|holder| holder.directory(volume));
         // The answer of the manager is newer than its report.
-        let is_in_project = self.facts.project.as_ref().is_some_and(|project| Path::new(path).starts_with(project));
         let answer = self.facts.directories.get(&(path.to_owned(), manager)).and_then(|seen| seen.ok());
-        let seen = if is_in_project && record.holder == manager { answer } else { None };
+        let seen = if self.is_in_project(path) && record.holder == manager { answer } else { None };
         let is_outdated = is_missing(store, record) && users(store, volume).is_empty();
         // The backups of a planned directory are searched before a service starts without its files.
         let is_emptied = holder.and_then(|holder| holder.backups.get(volume)).is_some_and(|backup| backup.last.size > 0)
@@ -218,7 +241,11 @@ impl<'a> NodeFinder<'a> {
             return false;
         }
         let unfit = self.unfit(path, node, &members, services);
-        let outer = node.directories().find(|(_, directory)| Path::new(path).starts_with(&directory.path));
+        let is_file = self.is_file(path, node.id) == Some(true);
+        let name = &if is_file { file_volume(name) } else { name.clone() };
+        let outer = node.directories().find(|(volume, directory)| {
+            Path::new(path).starts_with(&directory.path) && (directory.path != path || is_file == is_file_volume(volume))
+        });
         let (volume, root) = match (unfit, outer) {
             (Some(Unfit::Separated) | None, Some((volume, directory))) => (volume.as_str(), directory.path.as_str()),
             (None, None) => {
@@ -245,7 +272,9 @@ impl<'a> NodeFinder<'a> {
         if node.directories().count() + self.plan.directories.len() >= MAX_DIRECTORIES {
             return Some(Unfit::TooMany);
         }
-        if self.facts.project.as_ref().is_some_and(|project| Path::new(project).starts_with(path)) {
+        let protection = protect::Settings::of(store.cluster().map(|cluster| &cluster.spec.labels));
+        // Each backup would contain the earlier ones.
+        if protection.and_then(|settings| settings.target).is_some_and(|target| Path::new(&target.to).starts_with(path)) {
             return Some(Unfit::OfHost);
         }
         let found = match self.facts.directories.get(&(path.to_owned(), node.id)) {
@@ -262,9 +291,11 @@ impl<'a> NodeFinder<'a> {
                 && !mount.source.contains("{{")
         };
         // As under Docker, the directory of such a volume is not created.
-        if found.is_none()
-            && members.iter().flat_map(|spec| &spec.task.container.mounts).any(|mount| mount.bound_path() == Some(path))
-        {
+        let is_file = self.is_file(path, node.id) == Some(true);
+        let is_bound =
+            members.iter().flat_map(|spec| &spec.task.container.mounts).any(|mount| mount.bound_path() == Some(path));
+        // A manager of the previous release would mount the file again, wherever the volume is.
+        if is_bound && (found.is_none() || is_file) || is_file && has_previous_manager(store) {
             return Some(Unfit::NoDirectory);
         }
         let is_bound_volume = |mount: &Mount| {

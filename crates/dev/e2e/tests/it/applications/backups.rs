@@ -154,6 +154,55 @@ fn directory_that_has_changed_since_its_failover_returns_only_on_request() {
 }
 
 #[test]
+fn single_file_fails_over_and_is_restored_in_its_place() {
+    needs!();
+    let shop = Project::of(Testbed::swarm_with_defaults(3, 3));
+    shop.write("app.db", "1");
+    shop.protect();
+    let file = "services: {db: {<<: *idle, volumes: ['./app.db:/app.db']}}";
+    let _ = shop.up(file, "").ok();
+    let (volume, read) = (shop.volume(), || std::fs::read_to_string(shop.directory.join("app.db")).expect("read"));
+    let _ = shop.inside("shop_db", "printf 2 >> /app.db").ok();
+    assert_eq!((read().as_str(), shop.up(file, "").ok().as_str()), ("12", "Stack shop is up to date"));
+    shop.await_why("is up to date");
+    let _ = shop.skep(&format!("volume backup {volume}")).ok();
+
+    let _ = shop.skep("node update --availability drain manager").ok();
+    wait("the standby", || that(shop.host("shop_db") != "manager", "on the manager"));
+    assert_eq!(shop.inside("shop_db", "printf 3 >> /app.db; cat /app.db").ok(), "123");
+    let listed =
+        shop.bed.sh(&shop.host("shop_db"), &format!("ls -A $(skep info -f {{{{.DockerRootDir}}}})/volumes/{volume}/_data"));
+    assert_eq!(listed.ok(), "app.db", "the rest of the project stays");
+    let _ = shop.skep("node update --availability active manager").ok();
+    let _ = shop.skep(&format!("volume move {volume} manager")).ok();
+    assert_eq!(read(), "123");
+    let _ = shop.skep(&format!("volume restore --yes {volume}")).ok();
+    let _ = shop.inside("shop_db", "printf 4 >> /app.db").ok();
+    assert!(read() == "124" && shop.directory.join("compose.yaml").exists(), "{}", read());
+}
+
+#[test]
+fn removal_of_a_stack_ends_when_the_standbys_have_the_last_changes() {
+    needs!();
+    let shop = Project::of(Testbed::swarm_with_defaults(2, 1));
+    let file = "services:
+  free: {<<: *idle, volumes: ['a:/d']}
+  tied: {<<: *idle, volumes: ['b:/d'], deploy: {placement: {constraints: [node.hostname==worker1]}}}
+volumes: {a: , b: }";
+    let _ = shop.up(file, "").ok();
+    let _ = shop.skep("protect").ok();
+    for service in ["shop_free", "shop_tied"] {
+        shop.bed.await_text("manager", &format!("skep why {service}"), "is up to date");
+        let _ = shop.inside(service, &format!("echo last-of-{service} > /d/rows")).ok();
+    }
+    let down = shop.skep("down");
+    assert!(down.code == 0 && !format!("{down:?}").contains("WARNING"), "{down:?}");
+    let copies = |host| shop.bed.sh(host, "grep -rh last-of $(skep info -f {{.DockerRootDir}})/volumes/.standby").out;
+    let copies = copies("manager") + &copies("worker1");
+    assert!(copies.contains("shop_free") && copies.contains("shop_tied"), "{copies}");
+}
+
+#[test]
 fn removed_volumes_that_are_restored_on_another_node_are_used() {
     needs!();
     let shop = Project::on(2);
@@ -341,7 +390,7 @@ fn volume_of_an_image_outlasts_updates_by_any_client_once_the_swarm_is_protected
     shop.protect();
     create("after");
     let deploy = |version: u8| {
-        shop.write("stack.yaml", &format!("services: {{db: {{image: 'db:1', environment: [V={version}]}}}}"));
+        shop.write("stack.yaml", &format!("services: {{db: {{image: 'db:1', environment: [V={version}], volumes: [/own]}}}}"));
         let file = shop.directory.join("stack.yaml");
         shop.bed.d("manager", &format!("stack deploy --resolve-image never --detach=false -c {} shop", file.display())).ok()
     };
@@ -350,7 +399,9 @@ fn volume_of_an_image_outlasts_updates_by_any_client_once_the_swarm_is_protected
     for service in services {
         let _ = shop.inside(service, "touch /d/row").ok();
     }
+    let _ = shop.inside("shop_db", "touch /own/anonymous").ok();
     deploy(2);
+    assert_eq!(shop.inside("shop_db", "ls /own").ok(), "anonymous");
     for service in ["before", "after"] {
         let _ = shop.bed.d("manager", &format!("service update --quiet --env-add V=2 {service}")).ok();
     }

@@ -117,3 +117,36 @@ fn deleted_directory_is_created_for_received_files() {
         assert!(host.names() == ["new"] && host.volumes.require_own_directory("v").is_ok());
     }
 }
+
+#[test]
+fn single_file_is_replaced_and_nothing_beside_it() {
+    const NAME: &str = "db-0123abcd.file";
+    for host in Host::both() {
+        let file = host.dir.path().join("db");
+        fs::write(&file, "1").unwrap();
+        host.volumes.adopt_directory(NAME, file.to_str().unwrap()).unwrap();
+        let mode = || fs::metadata(host.dir.path()).unwrap().mode();
+        let state = || (fs::read_to_string(&file).unwrap(), host.names().len(), mode());
+        let (before, received) = (mode(), host.volumes.received(MOVE, NAME));
+        fs::create_dir(&received).and_then(|()| fs::write(received.join(".env"), "")).unwrap();
+        fs::set_permissions(&received, PermissionsExt::from_mode(0o777)).unwrap();
+        assert!(host.volumes.install(MOVE, NAME).is_err(), "the copy lacks the file");
+        fs::write(received.join("db"), "2").unwrap();
+        host.volumes.install(MOVE, NAME).unwrap();
+        assert_eq!(state(), ("2".to_owned(), 2, before));
+        let kept = &host.volumes.all_kept()[0].path;
+        assert_eq!((fs::read_to_string(kept.join("db")).unwrap().as_str(), fs::read_dir(kept).unwrap().count()), ("1", 1));
+        host.volumes.uninstall(MOVE, NAME).unwrap();
+        assert_eq!(state(), ("1".to_owned(), 2, before));
+
+        let origin = || host.volumes.report().by_name[NAME].files.map(|files| files.stamp.origin);
+        let first = origin();
+        fs::rename(host.dir.path().join("old"), &file).unwrap();
+        assert_eq!(origin(), first, "editors replace files");
+        fs::remove_file(&file).and_then(|()| std::os::unix::fs::symlink("/etc/passwd", &file)).unwrap();
+        assert!(origin().is_none() && host.volumes.adopt_directory(NAME, file.to_str().unwrap()).is_err());
+        fs::remove_file(&file).unwrap();
+        host.volumes.adopt_directory(NAME, file.to_str().unwrap()).unwrap();
+        assert!(origin().is_some() && origin() != first, "an empty file must not displace the backups");
+    }
+}
