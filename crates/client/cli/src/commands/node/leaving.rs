@@ -16,7 +16,7 @@ pub(super) fn left_volumes(
     names: &Names,
 ) -> BTreeMap<String, BTreeSet<String>> {
     let moves = |task: &Value| match forecast {
-        Some(forecast) => forecast.moves.iter().any(|row| concerns(row, task) && row.to != row.from),
+        Some(forecast) => forecast.moves.iter().any(|row| concerns(row, task) && row.to != row.from && !row.fails_over),
         None => task["Slot"].as_u64().unwrap_or(0) > 0,
     };
     volumes_of(node, tasks, names, moves)
@@ -105,8 +105,8 @@ mod tests {
         let mut other_node = task("s4", 1, volume("elsewhere"));
         other_node["NodeID"] = "n2".into();
         let tasks = [&tasks[..], &[other_node]].concat();
-        let forecast =
-            json!({"Moves": [{"Service": "s1", "From": "n1", "To": "n2"}], "Waits": [{"Service": "s2", "From": "n1"}]});
+        let moves = json!([{"Service": "s1", "From": "n1", "To": "n2"}, {"Service": "s3", "From": "n1", "To": "n2", "FailsOver": true}]);
+        let forecast = json!({"Moves": moves, "Waits": [{"Service": "s2", "From": "n1"}]});
         let forecast: Forecast = serde_json::from_value(forecast).unwrap();
         let services = |forecast| left_volumes("n1", &tasks, forecast, &names).into_keys().collect::<Vec<_>>();
         assert_eq!(services(Some(&forecast)), ["db"]);
