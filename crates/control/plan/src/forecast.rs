@@ -16,8 +16,9 @@ use skep_types::forecast::{ForecastOutcome, TaskForecast};
 use skep_types::load::LoadReadings;
 use skep_types::object::{NodeState, SlotKey, Task, TaskState, TaskStatus};
 use skep_types::reason::Wait;
+use skep_types::standby::Standby;
 use skep_types::volume_record::Remedy;
-use skep_types::{NodeId, ServiceId, TaskId, Time};
+use skep_types::{NodeId, ServiceId, SetId, TaskId, Time};
 
 use crate::{Dirty, Due, placement, plan, standby};
 pub use idle::idle_slots;
@@ -78,6 +79,14 @@ impl<'a> Baseline<'a> {
         let is_loss = change.iter().all(|op| matches!(op, Op::NodeState { .. }));
         let mut changed = if is_loss { self.settled.clone() } else { Simulation::new(self.store, now) };
         changed.write(change.to_vec())?;
+        if let [Op::PutNode(node)] = change {
+            // Other tasks are placed while the standbys get the last changes.
+            changed.run(now, ids);
+            for (set, standby) in standbys::handovers(&changed.tables, node, now) {
+                let takeover = changed.take_over(set, &standby);
+                takeover.map_or(Ok(()), |transaction| changed.apply(&transaction))?;
+            }
+        }
         changed.run(now.after(MAX_TIME), ids);
         Ok(changed)
     }
@@ -255,9 +264,13 @@ impl Simulation {
     }
 
     fn fail_over(&mut self) -> Option<Transaction> {
-        let (transaction, volumes) = standby::expected_failover(&self.tables, self.now)?;
-        self.saved.extend(volumes);
-        Some(transaction)
+        let (set, standby) = standbys::next_failover(&self.tables)?;
+        self.take_over(set, &standby)
+    }
+
+    fn take_over(&mut self, set: SetId, standby: &Standby) -> Option<Transaction> {
+        self.saved.extend(standby.volumes.iter().cloned());
+        Some(standby::expected_takeover(&self.tables, self.tables.set(set)?, standby, self.now))
     }
 
     /// Brings the tasks of all nodes to their desired states.

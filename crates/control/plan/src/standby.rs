@@ -31,6 +31,7 @@ use crate::protection::has_previous_manager;
 use crate::sets::{self, Source, Users, policy};
 use crate::slot;
 use crate::volume::{self, Ties, User, is_returning};
+pub(crate) use directory::expected_return;
 pub use ends::add_ends;
 pub(crate) use manual::cause as manual_cause;
 pub use manual::{for_nodes, may_keep, set_manual};
@@ -375,8 +376,8 @@ pub(crate) fn begin(store: &Store, set: &VolumeSet, now: Time, ids: &mut dyn FnM
     let (source, node) = sources.iter().find_map(|source| Some((source, choose(store, set, source)?)))?;
     let (volumes, primary) = (volumes(store, set, source).0, source.node);
     // A slot with its own files can also mount recorded ones. Two takeovers would replace each other's files.
-    let mut others = volumes.iter().flat_map(|name| store.sets_with(name)).filter_map(|other| other.standby.as_ref());
-    if volumes.is_empty() || others.any(|other| other.primary == primary) {
+    let others = volumes.iter().flat_map(|name| store.sets_with(name)).filter(|other| other.id != set.id);
+    if volumes.is_empty() || others.flat_map(|other| &other.standby).any(|other| other.primary == primary) {
         return None;
     }
     let standby = Standby {
@@ -470,21 +471,21 @@ fn switch(store: &Store, set: &mut VolumeSet, users: &Users, standby: &Standby, 
     }
 }
 
-/// Returns the next failover from a node that is down, if its standby works as expected, with the volumes that it saves. For forecasts.
-pub(crate) fn expected_failover(store: &Store, now: Time) -> Option<(Transaction, Vec<String>)> {
-    let is_due = |standby: &Standby| {
-        standby.step == StandbyStep::Current
-            && standby.error.is_none()
-            && store.node(standby.primary).is_some_and(|node| node.state == NodeState::Down)
-    };
-    let due = store.standbys().filter(|(_, standby)| is_due(standby));
-    let (set, standby, users) =
-        due.map(|(set, standby)| (set, standby, Users::of(store, set))).find(|(set, standby, users)| {
-            !standby.is_manual && !is_void(store, set, users, standby) && can_take_over(store, users, standby)
-        })?;
-    let mut next = VolumeSet { standby: None, ..VolumeSet::clone(set) };
+/// True if a standby takes over as soon as its primary fails or must be left.
+pub(crate) fn is_prepared(store: &Store, set: &VolumeSet, standby: &Standby) -> bool {
+    let users = Users::of(store, set);
+    standby.step != StandbyStep::Outdated
+        && standby.error.is_none()
+        && !standby.is_manual
+        && !is_void(store, set, &users, standby)
+        && can_take_over(store, &users, standby)
+}
+
+/// Returns the result of a takeover that works as expected. For forecasts.
+pub(crate) fn expected_takeover(store: &Store, set: &VolumeSet, standby: &Standby, now: Time) -> Transaction {
+    let mut next = VolumeSet { standby: None, ..set.clone() };
     let mut transaction = Transaction::new(now, Vec::new(), Vec::new());
-    switch(store, &mut next, &users, standby, CopyAge::default(), &mut transaction);
+    switch(store, &mut next, &Users::of(store, set), standby, CopyAge::default(), &mut transaction);
     for op in &mut transaction.ops {
         if let Op::PutNode(node) = op
             && node.id == standby.node
@@ -494,7 +495,7 @@ pub(crate) fn expected_failover(store: &Store, now: Time) -> Option<(Transaction
         }
     }
     transaction.put_set(next);
-    Some((transaction, standby.volumes.clone()))
+    transaction
 }
 
 /// Brings the standby of a set one step further, or ends it. The changes of other objects are added to the transaction.

@@ -66,8 +66,8 @@ pub struct Forecast {
     /// For a drain: slots that have files on the node, but no task, such as those of sleeping services and of scheduled jobs.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub idle: Vec<TaskEffect>,
-    /// For a drain: the standbys of the node's volumes, on the node `To`. One with `FailsOver` takes over at once, one with a `Reason` does
-    /// not, and the others must catch up first. Until then, their tasks wait. `To` is missing for a volume that lacks its standby.
+    /// For a drain: the standbys of the node's volumes, on the node `To`. One with `FailsOver` takes over at once, and its tasks are in
+    /// `Moves`. One with a `Reason` does not, and the others must catch up first. Their tasks wait. `To` is missing for a volume that lacks its standby.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub standbys: Option<Vec<TaskEffect>>,
 }

@@ -1,16 +1,39 @@
-//! The standbys of a drained node. A simulation ends before they take over, because that needs the reports of their nodes.
+//! The standbys in a forecast. Their steps need the reports of their nodes, so a simulation only lets the prepared ones take over.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use skep_options::standby::fails_over;
 use skep_state::Store;
 use skep_types::forecast::{ForecastOutcome, TaskForecast};
 use skep_types::object::{Node, NodeState, Service};
 use skep_types::standby::{Standby, StandbyStep};
+use skep_types::{SetId, Time};
 
 use crate::sets::Users;
 use crate::standby;
 use crate::volume::{self, User, is_returning};
+
+/// Returns the next standby that takes over from a node that is down.
+pub(super) fn next_failover(store: &Store) -> Option<(SetId, Standby)> {
+    let is_due = |standby: &Standby| {
+        standby.step == StandbyStep::Current && store.node(standby.primary).is_some_and(|node| node.state == NodeState::Down)
+    };
+    let (set, standby) =
+        store.standbys().find(|(set, standby)| is_due(standby) && standby::is_prepared(store, set, standby))?;
+    Some((set.id, standby.clone()))
+}
+
+/// Returns the standbys that take over after a change of a node: those of its volumes if it is drained, and those through which volumes
+/// return to its directories.
+pub(super) fn handovers(store: &Store, node: &Node, now: Time) -> BTreeMap<SetId, Standby> {
+    let leaving = store.standbys().filter(|(_, standby)| standby.primary == node.id && standby::hands_over(store, standby));
+    let away = node.directories().filter(|(name, _)| !volume::is_held(store, name, node.id));
+    let returning = away
+        .flat_map(|(name, _)| store.sets_with(name))
+        .filter_map(|set| Some((set, standby::expected_return(store, set, now).filter(|standby| standby.node == node.id)?)));
+    let all = leaving.map(|(set, standby)| (set, standby.clone())).chain(returning);
+    all.filter(|(set, standby)| standby::is_prepared(store, set, standby)).map(|(set, standby)| (set.id, standby)).collect()
+}
 
 /// Returns the standbys of the volumes on a node, and those that are missing. `drained` is the node as it would be after the change.
 #[must_use]

@@ -50,7 +50,7 @@ pub(super) fn left_at(store: &Store, standby: &Standby) -> Option<Time> {
 }
 
 /// True if a task runs with the directory of a volume. It keeps writing to it after a user has renamed it, and no copy has those changes.
-pub(super) fn is_in_use(store: &Store, record: &VolumeRecord) -> bool {
+pub(crate) fn is_in_use(store: &Store, record: &VolumeRecord) -> bool {
     let name = &record.claim.name;
     let runs = |user: &User| user.tasks(store).any(|task| task.status.state == TaskState::Running);
     let has_directory =
@@ -73,6 +73,15 @@ pub(super) fn returns(store: &Store, standby: &Standby, now: Time) -> bool {
     };
     let fits = |node: &Node| node.id == standby.node && volume::tied(store, standby.volumes.iter().cloned()).fit(node);
     is_prepared && home(store, &standby.volumes, standby.primary).is_some_and(fits)
+}
+
+/// Returns the standby through which the volumes of a set are going to return to their directories. It may not have begun yet.
+pub(crate) fn expected_return(store: &Store, set: &VolumeSet, now: Time) -> Option<Standby> {
+    set.policy.as_ref()?;
+    let next = super::begin(store, set, now, &mut || set.id.0)?;
+    // The node of a directory reports an error if a user has changed its files.
+    let error = set.standby.as_ref().filter(|present| present.node == next.node).and_then(|present| present.error.clone());
+    Some(Standby { step: StandbyStep::Current, error, ..next }).filter(|standby| returns(store, standby, now))
 }
 
 /// Notes that a takeover has not happened. If it was a return, there is no other one.

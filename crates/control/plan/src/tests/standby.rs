@@ -1,5 +1,6 @@
 //! Tests that tasks get standbys, and continue there when their node fails.
 
+mod forecast;
 mod manual;
 mod sharing;
 mod upgrade;
@@ -386,18 +387,22 @@ impl Testbed {
         home
     }
 
+    fn report_directory(&mut self, node: NodeId, directory: HostDirectory) {
+        self.node(node.0, |node| {
+            let files = Some(VolumeFiles { stamp: Stamp { generation: 1, ..Stamp::default() }, installed: None });
+            let report = node.description.volumes.get_or_insert_default();
+            report.by_name.insert("pg".into(), NodeVolume { files, ..NodeVolume::default() });
+            report.directories.insert("pg".into(), directory);
+        });
+    }
+
     fn fail_over_from(&mut self, directory: HostDirectory, age: u64) -> NodeId {
         let old = self.standby();
         self.mark(old.primary, NodeState::Down);
         self.request(old.node, StepRequest::TakeOver, 40);
         self.request(old.node, StepRequest::Switch, age);
         self.follow(&StandbyReports::new());
-        self.node(old.primary.0, |node| {
-            let files = Some(VolumeFiles { stamp: Stamp { generation: 1, ..Stamp::default() }, installed: None });
-            let report = node.description.volumes.get_or_insert_default();
-            report.by_name.insert("pg".into(), NodeVolume { files, ..NodeVolume::default() });
-            report.directories.insert("pg".into(), directory);
-        });
+        self.report_directory(old.primary, directory);
         self.mark(old.primary, NodeState::Ready);
         assert_ne!(self.standby().node, old.primary);
         self.pass(61);

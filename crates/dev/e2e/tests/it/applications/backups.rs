@@ -132,6 +132,27 @@ fn protected_directory_survives_its_node_and_returns() {
 }
 
 #[test]
+fn directory_leaves_a_drained_node_and_returns_as_forecast() {
+    needs!();
+    let shop = Project::on(2);
+    shop.write("data/rows", "1");
+    let _ = shop.up("services: {db: {<<: *idle, volumes: ['./data:/d']}}", "").ok();
+    shop.protect();
+    for (availability, to) in [("drain", "worker1"), ("active", "manager")] {
+        if availability == "drain" {
+            shop.await_why("is up to date");
+        }
+        let change = serde_json::json!({"Node": shop.bed.node_id("manager"), "Availability": availability});
+        let effects = shop.bed.api("manager", "POST", "/skep/v1/forecast", Some(&change)).expect("a forecast");
+        assert!(effects["Moves"][0]["To"] == shop.bed.node_id(to) && effects["Moves"][0]["FailsOver"] == true, "{effects}");
+        let changed = shop.skep(&format!("node update --availability {availability} manager"));
+        assert!(changed.code == 0 && !changed.err.contains("WARNING"), "{}", changed.err);
+        shop.await_why(&format!("moved to its standby {to}"));
+        shop.await_why("1 of 1 tasks running");
+    }
+}
+
+#[test]
 fn directory_that_has_changed_since_its_failover_returns_only_on_request() {
     needs!();
     let shop = Project::of(Testbed::swarm_with_defaults(3, 3));
