@@ -31,7 +31,7 @@ use crate::protection::has_previous_manager;
 use crate::sets::{self, Source, Users, policy};
 use crate::slot;
 use crate::volume::{self, Ties, User, is_returning};
-pub(crate) use directory::expected_return;
+pub(crate) use directory::{expected_return, is_in_use as uses_directory};
 pub use ends::add_ends;
 pub(crate) use manual::cause as manual_cause;
 pub use manual::{for_nodes, may_keep, set_manual};

@@ -9,15 +9,17 @@ mod problem;
 mod standbys;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use skep_options::EXPIRES;
 use skep_options::standby::is_wanted;
 use skep_state::Store;
 use skep_types::object::{NodeState, Service};
+use skep_types::stamp::ClaimedFiles;
 use skep_types::volume_record::VolumeRecord;
 use skep_types::{NodeId, ServiceId, Time};
 
-use crate::standby::needs_node;
+use crate::standby::{needs_node, uses_directory};
 use crate::volume::{self, User};
 pub(crate) use backups::backup_alert;
 pub use backups::{BackupStatus, Backups};
@@ -25,6 +27,9 @@ pub use mounts::Gaps;
 pub use problem::{Problem, Reason, Verdict};
 pub(crate) use standbys::standby_alert;
 pub use standbys::{SlotStatus, StandbyRequest};
+
+/// Time for a new holder to report its volumes. It has confirmed the files to the move or the standby, and its last report may be older.
+const NEXT_REPORT: Duration = Duration::from_secs(10);
 
 /// The state of all data.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -123,7 +128,7 @@ pub fn status(store: &Store, now: Time) -> DataStatus {
     let with_data = store.visible_services().filter(|service| has_data(service));
     let services = with_data.map(|service| (service.id, of_service(store, service, now))).collect();
     let saved = backups::by_volume(store, &services);
-    let of = |record: &VolumeRecord| of_volume(store, record, &services, saved.get(record.claim.name.as_str()).copied());
+    let of = |record: &VolumeRecord| of_volume(store, record, &services, saved.get(record.claim.name.as_str()).copied(), now);
     let mut volumes: Vec<VolumeStatus> = store.volumes().map(of).collect();
     volumes.sort_by(|a, b| a.name.cmp(&b.name));
     DataStatus { volumes, services }
@@ -146,6 +151,7 @@ fn of_volume(
     record: &VolumeRecord,
     services: &BTreeMap<ServiceId, ServiceStatus>,
     saved: Option<&BackupStatus>,
+    now: Time,
 ) -> VolumeStatus {
     let name = &record.claim.name;
     let mut users = volume::users(store, name);
@@ -160,7 +166,7 @@ fn of_volume(
     let standby = slots.max_by_key(|slot| Verdict::of(&slot.problems)).cloned().or_else(|| standbys::of_unused(store, name));
     let mut problems = Vec::new();
     if !users.is_empty() {
-        problems.extend(lost_files(store, record));
+        problems.extend(lost_files(store, record, now));
     }
     if !users.is_empty() && !is_preview {
         // A standby is no backup: it also copies mistakes.
@@ -179,16 +185,22 @@ fn of_volume(
 }
 
 /// Returns the problem that tasks cannot reach the files of a volume.
-fn lost_files(store: &Store, record: &VolumeRecord) -> Option<Problem> {
+fn lost_files(store: &Store, record: &VolumeRecord, now: Time) -> Option<Problem> {
+    let is_arriving = matches!(record.claim.files, ClaimedFiles::Installed { .. }) && now.since(record.since) < NEXT_REPORT;
     let (reason, text) = match store.node(record.holder) {
         None => (Reason::HolderAway, "its node was removed".to_owned()),
         Some(node) if node.state != NodeState::Ready => {
             (Reason::HolderAway, format!("its node {} is {}", node.name(), node.state.as_str()))
         }
-        Some(node) if volume::is_missing(store, record) => {
-            (Reason::FilesMissing, format!("its files are missing on {}", node.name()))
+        Some(_) if is_arriving || !volume::is_missing(store, record) => return None,
+        Some(node) if uses_directory(store, record) => {
+            let text = format!(
+                "its directory on {} was moved or replaced while a task uses it, so no copy gets the changes",
+                node.name()
+            );
+            (Reason::FilesMissing, text)
         }
-        Some(_) => return None,
+        Some(node) => (Reason::FilesMissing, format!("its files are missing on {}", node.name())),
     };
     Some(Problem::new(&record.claim.name, reason, text))
 }

@@ -423,6 +423,22 @@ fn volume_returns_to_its_directory_with_all_changes() {
     assert_eq!(w.standby().step, StandbyStep::Installing);
 }
 
+fn missing_files(w: &Testbed) -> Option<String> {
+    let problems = crate::status::status(&w.store, w.now).volumes.remove(0).problems;
+    problems.into_iter().find(|problem| problem.reason == crate::status::Reason::FilesMissing).map(|problem| problem.text)
+}
+
+#[test]
+fn returned_files_are_missing_only_if_their_node_does_not_report_them_soon() {
+    let mut w = Testbed::protected(3);
+    let home = w.fail_over_from_directory();
+    w.request(home, StepRequest::TakeOver, 0);
+    w.request(home, StepRequest::Switch, 0);
+    assert_eq!((w.store.volume("pg").unwrap().holder, missing_files(&w)), (home, None));
+    w.pass(10);
+    assert_eq!(missing_files(&w), Some(format!("its files are missing on {}", w.store.node_name(home))));
+}
+
 #[test]
 fn only_a_small_volume_returns_to_another_disk_by_itself() {
     for (age, step) in [(10, StandbyStep::TakingOver), (11, StandbyStep::Current)] {
@@ -453,6 +469,7 @@ fn task_keeps_a_renamed_directory() {
         node.description.volumes.get_or_insert_default().directories.insert("pg".into(), HostDirectory::default());
     });
     assert_eq!(crate::standby::primary_state(&w.store, &standby, w.now), crate::standby::PrimaryState::Ready);
+    assert!(missing_files(&w).unwrap().contains("was moved or replaced while a task uses it"));
 }
 
 #[test]
