@@ -9,7 +9,7 @@ use skep_options::standby::is_requested;
 use skep_options::volume::slot_volumes;
 use skep_state::{Op, Store};
 use skep_types::ServiceId;
-use skep_types::object::{Node, Service, Task};
+use skep_types::object::{Node, NodeState, Service, Task};
 use skep_types::spec::ServiceSpec;
 use skep_types::standby::{Standby, StandbyStep};
 
@@ -30,6 +30,13 @@ pub(super) fn is_idle(store: &Store, users: &Users, standby: &Standby) -> bool {
 
 /// Returns the reason why a standby takes over only on request. The text is for the service `reader`.
 pub(crate) fn cause(store: &Store, users: &Users, standby: &Standby, reader: Option<ServiceId>) -> Option<String> {
+    // Only its primary can make a standby current again. Without it, leaving the mode would hide that the copy is complete.
+    let is_stranded = standby.is_manual && store.node(standby.primary).is_none_or(|node| node.state == NodeState::Down);
+    cause_in_users(store, users, standby, reader)
+        .or_else(|| is_stranded.then(|| "the node with the files has failed while no service could fail over".to_owned()))
+}
+
+fn cause_in_users(store: &Store, users: &Users, standby: &Standby, reader: Option<ServiceId>) -> Option<String> {
     if is_idle(store, users, standby) {
         return Some(match users.requesting().find(|user| Some(user.service.id) == reader).or(users.first()) {
             Some(user) if user.service.spec.mode.is_stopped() => format!("{} is stopped", user.service.spec.name),

@@ -202,8 +202,9 @@ fn stopped_service_keeps_its_standby_and_needs_a_promise_before_its_next_failove
     w.mark(old.primary, NodeState::Down);
     w.scale_protected(1);
     w.report_copy();
-    assert_eq!((w.standby().id, w.standby().step, w.standby().is_manual), (old.id, StandbyStep::Outdated, false));
+    assert_eq!((w.standby().id, w.steps_of_nodes()), (old.id, vec![StandbyStep::Outdated; 2]));
     w.mark(old.primary, NodeState::Ready);
+    assert_eq!((w.standby().id, w.standby().step, w.standby().is_manual), (old.id, StandbyStep::Outdated, false));
     w.request(old.primary, StepRequest::MarkCurrent, 0);
     assert_eq!(w.steps_of_nodes(), [StandbyStep::Current; 2]);
 }

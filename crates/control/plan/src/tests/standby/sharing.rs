@@ -90,6 +90,9 @@ fn removed_service_leaves_a_standby_with_which_the_next_one_continues() {
     w.add(OTHER, &["pg"], |_| {});
     let waiting = crate::moving::desired_task(&w.store, w.store.service(OTHER).unwrap(), 1).unwrap();
     assert_eq!(waiting.remedies()[0], Remedy::UseStandby { volume: "pg".into(), node: old.node });
+    w.report_copy();
+    let slot = &crate::status::status(&w.store, w.now).services[&OTHER].slots[0];
+    assert!(slot.is_current() && slot.problems.is_empty() && slot.manual_cause().is_some(), "{slot:?}");
 }
 
 #[test]
