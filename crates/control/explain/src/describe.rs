@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use skep_own_api::why::{Explained, Explanation, PastError, StartingTask};
 use skep_plan::MOVING;
+use skep_plan::alerts::closed_loopback;
 use skep_types::control::TaskView;
 use skep_types::file::FileKind;
 use skep_types::history::STACK_LABEL;
@@ -308,6 +309,7 @@ fn active_lines(service: &Service, views: &[TaskView], tasks: &[&Task], swarm: &
     }
     out.extend(volumes::moving(service, !running.is_empty(), swarm));
     out.extend(waiting_tasks(service, views, swarm));
+    out.extend(closed_loopback(service, |id| swarm.node(id)).map(|text| format!("  But {text}")));
     out.extend(fit::refused_program(service, swarm));
     out.extend(busy_tasks(&running));
     out.extend(crate::standby::lines(service, &running, swarm));

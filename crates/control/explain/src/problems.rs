@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skep_own_api::why::{Explained, Explanation};
+use skep_plan::alerts::closed_loopback;
 use skep_plan::status::SlotStatus;
 use skep_types::ServiceId;
 use skep_types::control::{NodeView, ServiceTaskCounts, TaskView};
@@ -50,6 +51,7 @@ fn has_problem(service: &Service, views: &[TaskView], counts: ServiceTaskCounts,
         || schedule::has_failed(service)
         || schedule::without_node(service, swarm).is_some()
         || !labels::lines(service).is_empty()
+        || closed_loopback(service, |id| swarm.node(id)).is_some()
         || swarm.status(service).has_failed()
         || scale::has_failed(service, swarm.now)
 }
@@ -170,6 +172,7 @@ pub fn problems(services: &[Arc<Service>], tasks: &[TaskView], swarm: &Swarm<'_>
 mod tests {
     use skep_types::Time;
     use skep_types::scale::{ScaleNote, ScaleStatus};
+    use skep_types::spec::{PortConfig, Protocol, PublishMode};
     use skep_types::stamp::{ClaimedFiles, VolumeClaim};
     use skep_types::volume_record::VolumeRecord;
 
@@ -262,6 +265,18 @@ mod tests {
         assert_eq!(notes(lacking(1)), expected);
         assert_eq!(notes(SlotStatus { obstacle: Some("b: drained".to_owned()), ..current("a", "b") }), expected);
         assert_eq!(notes(current("a", "b")), [""; 0]);
+    }
+
+    #[test]
+    fn port_on_loopback_is_a_problem_without_its_node() {
+        let mut web = service("web", 1);
+        web.spec.labels = testing::labels(&[(skep_types::stack::LOOPBACK_LABEL, &node_id("a").to_string())]);
+        let (protocol, mode, host_ip) = (Protocol::Tcp, PublishMode::Ingress, Some([127, 0, 0, 1].into()));
+        web.spec.endpoint.ports = vec![PortConfig { name: String::new(), protocol, target: 80, published: 80, mode, host_ip }];
+        let with = |nodes: &[NodeView]| testing::problems_of(&web, &[task(&web, TaskState::Running, 0)], &swarm(nodes, now()));
+        assert_eq!(with(&[node("a")]), "");
+        assert!(with(&[down("a")]).contains("its ports on loopback are closed, because a is down. To open them"));
+        assert!(with(&[node("b")]).contains("because their node is not in the swarm"));
     }
 
     #[test]

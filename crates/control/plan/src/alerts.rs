@@ -24,7 +24,7 @@ use skep_types::alert::{AlertFailure, AlertLine, AlertMessage, Alerts, KnownProb
 use skep_types::backoff::Backoff;
 
 pub use incidents::report_incidents;
-pub use problems::{Notices, Problem, failing_services, problems};
+pub use problems::{Notices, Problem, closed_loopback, failing_services, problems};
 
 /// Max known problems. A failure of the whole swarm affects all services, and the message only gives the number of most of them.
 const MAX_PROBLEMS: usize = 200;

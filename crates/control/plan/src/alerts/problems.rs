@@ -8,7 +8,8 @@ use skep_types::alert::{AlertSubject, Severity};
 use skep_types::mask::without_credentials;
 use skep_types::object::{Node, NodeState, Service, SlotKey, Task, TaskState, UpdateState};
 use skep_types::schedule::RunOutcome;
-use skep_types::spec::ServiceMode;
+use skep_types::spec::{PortConfig, PublishMode, ServiceMode};
+use skep_types::stack::LOOPBACK_LABEL;
 use skep_types::{NodeId, ServiceId, Time};
 use skep_units::text::brief;
 
@@ -230,6 +231,9 @@ fn service_problem(
         };
         return Some((Severity::Failure, found));
     }
+    if let Some(text) = closed_loopback(service, |id| store.node(id).map(|node| &**node)) {
+        return Some((Severity::Failure, (None, text)));
+    }
     if (is_active || service.is_asleep())
         && let Some(found) = standby_alert(store, service)
     {
@@ -241,6 +245,25 @@ fn service_problem(
     let label = store.options(service.id).errors().next().map(|error| format!("a label has no effect: {error}"));
     let lesser = [(Severity::Certificate, certificate.cloned()), (Severity::Pause, pause), (Severity::Warning, label)];
     lesser.into_iter().find_map(|(severity, text)| Some((severity, (None, text?))))
+}
+
+/// Returns the problem that the only node with the loopback ports of a service is lost. Its tasks may run elsewhere. `node` finds a node.
+pub fn closed_loopback<'a>(service: &Service, node: impl FnOnce(NodeId) -> Option<&'a Node>) -> Option<String> {
+    let spec = &service.spec;
+    let owner = spec.loopback_node().filter(|_node| !spec.mode.is_stopped() || service.is_asleep())?;
+    let is_forwarded =
+        |port: &&PortConfig| port.mode == PublishMode::Ingress && port.host_ip.is_some_and(|ip| ip.is_loopback());
+    spec.endpoint.ports.iter().find(is_forwarded)?;
+    let cause = match node(owner) {
+        Some(node) if matches!(node.state, NodeState::Ready | NodeState::Unknown) => return None,
+        Some(node) => format!("{} is {}", node.name(), node.state.as_str()),
+        None => "their node is not in the swarm".to_owned(),
+    };
+    Some(format!(
+        "its ports on loopback are closed, because {cause}. To open them on another node: skep service update --label-add \
+         {LOOPBACK_LABEL}=NODE_ID {}",
+        spec.name
+    ))
 }
 
 /// False for a service without replicas or nodes, and for a job without a run.

@@ -3,7 +3,7 @@
 use skep_state::{Op, Store, Transaction};
 use skep_types::alert::{AlertFormat, AlertSubject, Severity, Webhook};
 use skep_types::object::{JobStatus, Node, NodeState, Service, Task, TaskState, UpdateState, UpdateStatus};
-use skep_types::spec::{Availability, Role, ServiceMode, ServiceSpec};
+use skep_types::spec::{Availability, PortConfig, Protocol, PublishMode, Role, ServiceMode, ServiceSpec};
 use skep_types::{NodeId, ServiceId, TaskId};
 
 use super::*;
@@ -141,6 +141,21 @@ fn invalid_stored_label_is_a_problem_that_hides_no_other() {
     tables.task(10, 2, 1, TaskState::Failed);
     tables.task(15, 3, 1, TaskState::Running);
     assert_eq!(tables.problems(15), [(None, "service web: its task cannot keep running: non-zero exit (3)".into())]);
+}
+
+#[test]
+fn port_on_loopback_without_its_node_is_a_problem() {
+    let mut tables = Tables::new(ServiceMode::Replicated { replicas: 1 });
+    let mut service = (**tables.0.service(SERVICE).expect("exists")).clone();
+    service.spec.labels.insert(skep_types::stack::LOOPBACK_LABEL.into(), NodeId(1).to_string());
+    let (protocol, mode, host_ip) = (Protocol::Tcp, PublishMode::Ingress, Some([127, 0, 0, 1].into()));
+    service.spec.endpoint.ports = vec![PortConfig { name: String::new(), protocol, target: 80, published: 80, mode, host_ip }];
+    tables.write(0, Op::PutService(Box::new(service)));
+    tables.task(0, 1, 1, TaskState::Running);
+    assert!(tables.problems(0)[0].1.starts_with("service web: its ports on loopback are closed"));
+    let node = Node { state: NodeState::Ready, ..Node::new(NodeId(1), Role::Worker, Availability::Drain) };
+    tables.write(0, Op::PutNode(Box::new(node)));
+    assert_eq!(tables.problems(0), []);
 }
 
 #[test]
