@@ -72,6 +72,7 @@ fn backup(backup: &BackupStatus) -> BackupData {
     BackupData {
         name: backup.name.clone(),
         to: backup.to.clone(),
+        node_id: backup.keeper.map(|node| node.to_string()),
         is_dump: backup.is_dump,
         is_scheduled: backup.is_scheduled,
         time: item.last.map(|last| last.at.rfc3339()),

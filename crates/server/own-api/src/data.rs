@@ -94,6 +94,9 @@ pub struct BackupData {
     pub name: String,
     /// The target.
     pub to: String,
+    /// The node that the target names. If the volume moves there, that node has the files and all backups.
+    #[serde(rename = "NodeID")]
+    pub node_id: Option<String>,
     /// True if they contain the output of a command instead of the files.
     pub is_dump: bool,
     /// False if no service makes further ones.

@@ -38,6 +38,8 @@ pub struct BackupStatus {
     pub name: String,
     /// The target.
     pub to: String,
+    /// The node that the target names.
+    pub keeper: Option<NodeId>,
     /// They contain the output of a command instead of the files.
     pub is_dump: bool,
     /// False if no service makes further ones.
@@ -52,8 +54,9 @@ pub struct BackupStatus {
 
 impl Backups {
     fn status(&self, name: &str, item: BackupItem, problems: Vec<Problem>) -> BackupStatus {
+        let Self { keeper, is_dump, .. } = *self;
         let (to, next) = (self.to.clone(), self.next.map(|next| next.at));
-        BackupStatus { name: name.to_owned(), to, is_dump: self.is_dump, is_scheduled: true, next, item, problems }
+        BackupStatus { name: name.to_owned(), to, keeper, is_dump, is_scheduled: true, next, item, problems }
     }
 }
 

@@ -57,6 +57,8 @@ fn backups_on_the_holder_are_not_safe() {
     let of = |to| Testbed::backed_up(2, to).judgement();
     assert_eq!([of("s3://b"), of("node:host2")], [(Verdict::Safe, vec![]), (Verdict::Safe, vec![])]);
     assert_eq!(of("node:host1"), (Verdict::Failed, vec![Reason::BackupOnHolder]));
+    let keeper = |to| Testbed::backed_up(2, to).volume_status().backup.unwrap().keeper;
+    assert_eq!(["node:host2", "s3://b"].map(keeper), [Some(NodeId(2)), None]);
     assert_eq!(of("/backups"), (Verdict::AtRisk, vec![Reason::BackupUnconfirmed]));
 }
 
