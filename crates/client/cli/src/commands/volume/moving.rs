@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde_json::Value;
+use skep_own_api::data::{DataReport, VolumeData};
 use skep_own_api::volumes::{MoveBody, MoveStatus};
 use tokio::time::Instant;
 
@@ -55,11 +56,35 @@ pub(super) async fn run(app: &App, matches: &Matches) -> Result<u8, Failure> {
         repin: matches.on("repin"),
     };
     if matches.on("detach") {
-        client.post_as::<MoveStatus>(&path, &body).await?;
+        begin(client, &path, &body, &target).await?;
         print(&format!("{volume}\n"))?;
         return Ok(0);
     }
     carry_out(app, volume, &target, &body).await.map(|_| 0)
+}
+
+/// Begins a move, and warns if it brings volumes to the node with their backups.
+async fn begin(client: &Client, path: &str, body: &MoveBody, target: &Value) -> Result<MoveStatus, Failure> {
+    // Managers of the previous release have no such report, and a warning must not prevent the move.
+    let report: DataReport = client.get_as("/skep/v1/swarm/data").await.unwrap_or_default();
+    let begun = client.post_as(path, body).await?;
+    backup_warning(&report, &begun, text(&target["Description"]["Hostname"])).inspect(|warning| warn(warning));
+    Ok(begun)
+}
+
+fn backup_warning(report: &DataReport, state: &MoveStatus, to: &str) -> Option<String> {
+    let joins_backups = |volume: &&VolumeData| {
+        state.volumes.contains(&volume.name)
+            && volume.backup.as_ref().is_some_and(|backup| backup.node_id.as_ref() == Some(&state.to))
+    };
+    let names: Vec<&str> = report.volumes.iter().filter(joins_backups).map(|volume| volume.name.as_str()).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "WARNING: {to} has all backups of {}. After the move, they are lost together with the files, and new ones fail. Give the \
+             label skep.backup.to another target, or move the files to another node",
+            names.join(", ")
+        )
+    })
 }
 
 /// Moves a volume to a node and shows the progress. `body` is that of the request. Returns the names of all volumes that have moved.
@@ -73,7 +98,7 @@ pub(in crate::commands) async fn carry_out(
     let path = format!("/skep/v1/volumes/{}/move", escape(volume));
     // Once the move has begun, only its own state may end the command.
     let nodes: Vec<Value> = app.client().await?.get_as("/nodes").await?;
-    let begun = client.post_as::<MoveStatus>(&path, body).await?;
+    let begun = begin(client, &path, body, target).await?;
     let host = |node: &Value| text(&node["Description"]["Hostname"]).to_owned();
     let names = Names {
         from: nodes.iter().find(|node| node["ID"] == begun.from).map_or_else(|| begun.from.clone(), host),
@@ -189,6 +214,23 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn move_to_the_node_with_the_backups_gives_a_warning() {
+        let volume = |name, node| json!({"Name": name, "Backup": {"NodeID": node}});
+        let report = json!({"Volumes": [volume("pg", "n2"), volume("wal", "n2"), volume("other", "n2"), volume("logs", "n3")]});
+        let report: DataReport = serde_json::from_value(report).unwrap();
+        let volumes = ["pg", "wal", "logs"].map(str::to_owned).to_vec();
+        let to = |node: &str| {
+            backup_warning(
+                &report,
+                &MoveStatus { to: node.to_owned(), volumes: volumes.clone(), ..MoveStatus::default() },
+                node,
+            )
+        };
+        assert!(to("n2").unwrap().starts_with("WARNING: n2 has all backups of pg, wal. "));
+        assert_eq!(to("n4"), None);
+    }
 
     #[test]
     fn progress_names_the_service_and_both_nodes() {
