@@ -3363,7 +3363,7 @@ var TEXTS = {
 	},
 	active: {
 		label: "Activate",
-		note: "The node gets tasks again.",
+		note: "The node gets tasks again, and volumes can return to their directories on it.",
 		done: "is active"
 	}
 };
@@ -3824,6 +3824,8 @@ function summary(forecast) {
 	const node = Waits.filter((w) => !w.NeedsFiles);
 	if (node.length > 0) parts.push(`${count(node.length, "task")} ${verb(node, "find", "finds")} no suitable node and will wait`);
 	if (files.length > 0) parts.push(`${count(files.length, "task")} will wait for the files of ${verb(files, "their", "its")} volumes`);
+	const taken = Moves.filter((m) => m.FailsOver);
+	if (taken.length > 0) parts.push(`${count(taken.length, "task")} ${verb(taken, "are", "is")} briefly interrupted while ${verb(taken, "their", "its")} volumes follow`);
 	const left = Moves.filter((m) => m.Volumes);
 	if (left.length > 0) parts.push(`${count(left.length, "task")} ${verb(left, "start", "starts")} there without the files of ${left.length === 1 ? "its" : "their"} volumes`);
 	return parts.length > 0 ? `${parts.join("; ")}.` : "No task moves, starts or stops at once.";
@@ -3842,7 +3844,7 @@ function details(forecast, names) {
 		...(forecast.Moves ?? []).map((m) => ({
 			kind: m.From === m.To ? "replaced" : "moves",
 			task: task(m, m.From),
-			detail: m.From === m.To ? `replaced on ${names.node(m.To)}` : `${names.node(m.From)} → ${names.node(m.To)}${m.Volumes ? `, without the files of ${m.Volumes.join(", ")}` : ""}${m.FailsOver ? ", which has its standby" : ""}`
+			detail: m.From === m.To ? `replaced on ${names.node(m.To)}` : `${names.node(m.From)} → ${names.node(m.To)}${m.Volumes ? `, without the files of ${m.Volumes.join(", ")}` : ""}${m.FailsOver ? ", with its volumes" : ""}`
 		})),
 		...(forecast.Starts ?? []).map((s) => ({
 			kind: "starts",

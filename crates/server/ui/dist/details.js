@@ -6980,33 +6980,28 @@ function fate({ title, services, idle, waits, standby }, node, nodeName) {
 	const users = services.join(", ");
 	if (standby?.To && !standby.Reason) {
 		const delay = standby.FailsOver ? "" : " It is not up to date, so that can take long.";
-		return `${users} ${idle ? "has no task at present" : "stops"}, and its standby on ${nodeName(standby.To)} gets the last changes of ${title} and takes over.${delay}`;
+		const [has, stops, its] = services.length === 1 ? [
+			"has",
+			"stops",
+			"its"
+		] : [
+			"have",
+			"stop",
+			"their"
+		];
+		return `${users} ${idle ? `${has} no task at present` : stops}, and ${its} standby on ${nodeName(standby.To)} gets the last changes of ${title} and takes over.${delay}`;
 	}
 	const task = waits === void 0 ? "" : ` The next task of ${users} ${waits ? "waits for them" : "starts elsewhere without them"}.`;
 	return `The files of ${title} stay on ${node.Name}.${task}${standby?.Reason ? ` No standby takes over: ${standby.Reason}.` : ""}`;
 }
-function afterTakeovers(node, forecast, volumes, serviceName) {
-	const [Moves, Waits] = [[...forecast.Moves ?? []], []];
-	for (const wait of forecast.Waits ?? []) {
-		const own = volumes.filter(({ services, standby }) => services.includes(serviceName(wait.Service)) && (standby?.Service !== wait.Service || standby.Slot === wait.Slot));
-		const To = wait.NeedsFiles && own.every((one) => one.standby?.FailsOver) && own[0]?.standby?.To;
-		if (To) Moves.push({
-			...wait,
-			From: node.ID,
-			To,
-			FailsOver: true
-		});
-		else Waits.push(wait);
-	}
-	return {
-		...forecast,
-		Moves,
-		Waits
-	};
-}
 function standbysOn(node, volumes) {
 	const titles = volumes.filter((v) => v.Standby?.NodeID === node.ID).map(volumeTitle);
 	return titles.length > 0 ? [`${node.Name} has the standby of ${titles.join(", ")}. No failover is possible until another node has a copy.`] : [];
+}
+function backupsOn(to, name, volumes, nodeName) {
+	const users = volumes.find((v) => v.Name === name)?.Services ?? [];
+	const titles = volumes.filter((v) => v.Backup?.NodeID === to && (v.Name === name || v.Services.some((user) => users.includes(user)))).map(volumeTitle);
+	return titles.length > 0 ? [`${nodeName(to)} has all backups of ${titles.join(", ")}. After the move, they are lost together with the files, and new ones fail.`] : [];
 }
 function losses(node, volumes, nodeName, now) {
 	return volumes.filter((v) => v.NodeID === node.ID).map((v) => {
@@ -7014,9 +7009,6 @@ function losses(node, volumes, nodeName, now) {
 		const users = v.Services.length > 0 ? ` ${v.Services.join(", ")} will ${v.Protected ? "wait for its files" : "run without its files"}.` : "";
 		return `The swarm loses the current files of ${volumeTitle(v)}. Last backup: ${backupState(v.Backup, now).text}.${standby}${users}`;
 	});
-}
-function returns(node, volumes, nodeName) {
-	return volumes.filter((v) => v.Services.length > 0 && v.Copies?.some((copy) => copy.IsDirectory && copy.NodeID === node.ID)).map((v) => `The managers may then bring ${volumeTitle(v)} back from ${nodeName(v.NodeID)} to its directory on ${node.Name}. That briefly interrupts ${v.Services.join(", ")}.`);
 }
 // src/volumes/node.tsx
 function NodeChange({ node, availability, close }) {
@@ -7033,7 +7025,7 @@ function NodeChange({ node, availability, close }) {
 				Node: node.ID,
 				Availability: availability
 			} }),
-			a(DataNotes, { find: (volumes) => availability === "active" ? returns(node, volumes, nodeName) : standbysOn(node, volumes) })
+			availability === "pause" && a(DataNotes, { find: (volumes) => standbysOn(node, volumes) })
 		]
 	});
 }
@@ -7086,8 +7078,7 @@ async function find(node) {
 		Node: node.ID,
 		Availability: "drain"
 	})]));
-	const volumes = leaving(node, records, forecast, serviceName);
-	return [afterTakeovers(node, forecast, volumes, serviceName), volumes];
+	return [forecast, leaving(node, records, forecast, serviceName)];
 }
 function Drain({ node, close }) {
 	const [volumes, setVolumes] = s();
@@ -7156,7 +7147,7 @@ function Drain({ node, close }) {
 					children: "Volumes of the same task move together, to the node of the first one."
 				})]
 			}),
-			a(DataNotes, { find: (all) => standbysOn(node, all) }),
+			a(DataNotes, { find: (all) => [...new Set(moving.flatMap((one) => backupsOn(one.to, one.volume, all, nodeName))), ...standbysOn(node, all)] }),
 			a(Progress, { move }),
 			moving.length > 0 && a("p", {
 				class: "soft",
@@ -7308,6 +7299,7 @@ function MoveDialog({ volume, node, close }) {
 					onChange: setFlags
 				})]
 			}),
+			to && a(DataNotes, { find: (all) => backupsOn(to, volume.Name, all, nodeName) }),
 			a(Progress, { move })
 		]
 	});

@@ -19,7 +19,8 @@ const { onlyNode, problems } = await load("core/problems.ts");
 const { sinceOf } = await load("core/summary.ts");
 const { plainError, shortError } = await load("core/errors.ts");
 const { lines } = await load("core/api.ts");
-const { afterTakeovers, fate, leaving, losses, returns, standbysOn } = await load("volumes/leaving.ts");
+const { backupsOn, fate, leaving, losses, standbysOn } = await load("volumes/leaving.ts");
+const effects = await load("actions/forecast.ts");
 const { groups } = await load("cluster/groups.ts");
 const { cellAt, hit, layout } = await load("cluster/layout.ts");
 
@@ -140,14 +141,14 @@ test("a drain proposes a node for each volume, unless its task has none", () => 
   assert.deepEqual(found({ ...from, State: "down" }), ["pg-1>", "pg-2>", "pinned>", "pages> idle", "unrecorded>"]);
 });
 
-test("a drain says what happens to each volume, and counts takeovers as moves", () => {
+test("a drain says what happens to each volume", () => {
   const from = { ID: "a", Name: "a", State: "ready" };
   const users = { "pg-1": ["db"], "pg-2": ["db"], files: ["app", "cron"], cache: ["redis"], pinned: ["old"], blocked: ["mail"] };
   const records = Object.entries(users).map(([Name, Services]) => ({ Name, NodeID: "a", Services }));
   const standby = (Service, Slot, volume, more) => ({ Service, Slot, To: "b", Volumes: [volume], ...more });
   const forecast = {
-    Waits: [["db", 1], ["db", 2], ["app", 1], ["cron", 1], ["mail", 1]].map(([Service, Slot]) => ({ Service, Slot, NeedsFiles: true })),
-    Moves: [{ Service: "redis", Slot: 1, From: "a", To: "c", Volumes: ["cache"] }],
+    Waits: [["db", 2], ["mail", 1]].map(([Service, Slot]) => ({ Service, Slot, NeedsFiles: true })),
+    Moves: [{ Service: "redis", Slot: 1, From: "a", To: "c", Volumes: ["cache"] }, ...["db", "app", "cron"].map((Service) => ({ Service, Slot: 1, From: "a", To: "b", FailsOver: true }))],
     Idle: [{ Service: "old", Volumes: ["pinned"], NeedsFiles: true }],
     Standbys: [standby("db", 1, "pg-1", { FailsOver: true }), standby("db", 2, "pg-2"), standby("app", 1, "files", { FailsOver: true }), standby("mail", 1, "blocked", { Reason: "b is full" })],
   };
@@ -155,23 +156,27 @@ test("a drain says what happens to each volume, and counts takeovers as moves", 
   assert.deepEqual(volumes.map((one) => fate(one, from, String)), [
     "db stops, and its standby on b gets the last changes of pg-1 and takes over.",
     "db stops, and its standby on b gets the last changes of pg-2 and takes over. It is not up to date, so that can take long.",
-    "app, cron stops, and its standby on b gets the last changes of files and takes over.",
+    "app, cron stop, and their standby on b gets the last changes of files and takes over.",
     "The files of cache stay on a. The next task of redis starts elsewhere without them.",
     "The files of pinned stay on a. The next task of old waits for them.",
     "The files of blocked stay on a. The next task of mail waits for them. No standby takes over: b is full.",
   ]);
-  const { Moves, Waits } = afterTakeovers(from, forecast, volumes, String);
-  const tasks = (rows) => rows.map((row) => `${row.Service}.${row.Slot}`);
-  assert.deepEqual([tasks(Moves), tasks(Waits)], [["redis.1", "db.1", "app.1", "cron.1"], ["db.2", "mail.1"]]);
+  assert.match(effects.summary(forecast), /^4 tasks move to 2 nodes; 2 tasks will wait for the files of their volumes; 3 tasks are briefly interrupted while their volumes follow; /);
 });
 
-test("changes of a node name the volumes that it has, its standbys, and the directories that return", () => {
+test("a move to the node with the backups gives a warning, also for the volumes that move along", () => {
+  const volume = (Name, user, keeper) => ({ Name, Services: [user], Backup: { NodeID: keeper } });
+  const volumes = [volume("pg", "db", null), volume("wal", "db", "b"), volume("mail", "mail", "b")];
+  assert.match(backupsOn("b", "pg", volumes, String).join(), /^b has all backups of wal\. /);
+  assert.deepEqual(backupsOn("c", "pg", volumes, String), []);
+});
+
+test("changes of a node name the volumes that it has, and its standbys", () => {
   const node = { ID: "a", Name: "a" };
   const volumes = [
     { Name: "pg", NodeID: "a", Services: ["db"], Protected: true, Backup: { IsScheduled: true, Time: "1970-01-01T00:00:20Z" } },
     { Name: "cache", NodeID: "a", Services: ["redis"] },
     { Name: "old", NodeID: "a", Services: [] },
-    { Name: "up-1", Directory: "/srv/up", NodeID: "b", Services: ["files"], Copies: [{ NodeID: "a", IsDirectory: true }] },
     { Name: "mail", NodeID: "b", Services: ["mail"], Copies: [{ NodeID: "a" }], Standby: { NodeID: "a" } },
   ];
   assert.deepEqual(losses(node, volumes, String, 200), [
@@ -179,9 +184,8 @@ test("changes of a node name the volumes that it has, its standbys, and the dire
     "The swarm loses the current files of cache. Last backup: none. redis will run without its files.",
     "The swarm loses the current files of old. Last backup: none.",
   ]);
-  assert.deepEqual(returns(node, volumes, String), ["The managers may then bring /srv/up back from b to its directory on a. That briefly interrupts files."]);
   assert.match(standbysOn(node, volumes).join(), /^a has the standby of mail\. /);
-  assert.deepEqual([losses, returns, standbysOn].flatMap((find) => find({ ID: "c" }, volumes, String, 200)), []);
+  assert.deepEqual([losses, standbysOn].flatMap((find) => find({ ID: "c" }, volumes, String, 200)), []);
 });
 
 test("a task that moves leaves its old node", () => {

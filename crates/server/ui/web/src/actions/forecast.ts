@@ -44,6 +44,8 @@ export function summary(forecast: Forecast): string {
   const node = Waits.filter((w) => !w.NeedsFiles);
   if (node.length > 0) parts.push(`${count(node.length, "task")} ${verb(node, "find", "finds")} no suitable node and will wait`);
   if (files.length > 0) parts.push(`${count(files.length, "task")} will wait for the files of ${verb(files, "their", "its")} volumes`);
+  const taken = Moves.filter((m) => m.FailsOver);
+  if (taken.length > 0) parts.push(`${count(taken.length, "task")} ${verb(taken, "are", "is")} briefly interrupted while ${verb(taken, "their", "its")} volumes follow`);
   const left = Moves.filter((m) => m.Volumes);
   if (left.length > 0) parts.push(`${count(left.length, "task")} ${verb(left, "start", "starts")} there without the files of ${left.length === 1 ? "its" : "their"} volumes`);
   return parts.length > 0 ? `${parts.join("; ")}.` : "No task moves, starts or stops at once.";
@@ -60,7 +62,7 @@ export function details(forecast: Forecast, names: Names): Line[] {
   const lines = [
     ...(forecast.Waits ?? []).map((w): Line => ({ kind: "waits", task: w.Slot ? task(w) : names.service(w.Service), detail: w.Reason || "no suitable node" })),
     ...(forecast.Moves ?? []).map((m): Line => ({
-      kind: m.From === m.To ? "replaced" : "moves", task: task(m, m.From), detail: m.From === m.To ? `replaced on ${names.node(m.To)}` : `${names.node(m.From)} → ${names.node(m.To)}${m.Volumes ? `, without the files of ${m.Volumes.join(", ")}` : ""}${m.FailsOver ? ", which has its standby" : ""}`,
+      kind: m.From === m.To ? "replaced" : "moves", task: task(m, m.From), detail: m.From === m.To ? `replaced on ${names.node(m.To)}` : `${names.node(m.From)} → ${names.node(m.To)}${m.Volumes ? `, without the files of ${m.Volumes.join(", ")}` : ""}${m.FailsOver ? ", with its volumes" : ""}`,
     })),
     ...(forecast.Starts ?? []).map((s): Line => ({ kind: "starts", task: task(s, s.To), detail: `on ${names.node(s.To)}` })),
     ...(forecast.Stops ?? []).map((s): Line => ({ kind: "stops", task: task(s, s.From), detail: `on ${names.node(s.From)}` })),

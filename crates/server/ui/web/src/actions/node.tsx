@@ -15,7 +15,7 @@ const RemoveNode = later(details, (m) => m.RemoveNode);
 export const TEXTS: Record<Availability, { label: string; note: string; done: string }> = {
   drain: { label: "Drain", note: "The node stops the tasks of services, and gets no new ones until it is active again.", done: "is being drained" },
   pause: { label: "Pause", note: "The node keeps its tasks and gets no new ones.", done: "gets no new tasks" },
-  active: { label: "Activate", note: "The node gets tasks again.", done: "is active" },
+  active: { label: "Activate", note: "The node gets tasks again, and volumes can return to their directories on it.", done: "is active" },
 };
 
 /** Changes fields of a node's spec without a question, unless its availability is no longer `expected`. */

@@ -113,9 +113,3 @@ function Buttons({ service, full, disabled }: { service: Service; full: FullServ
     </fieldset>
   );
 }
-
-/** Opens the service with a tab, for keys in lists. */
-export function openTab(service: Service, tab: string): void {
-  go(href("services", service.Name));
-  setParams({ tab });
-}

@@ -13,7 +13,7 @@ import type { Move } from "../service/full.ts";
 import { nodeName } from "../service/traits.tsx";
 import { NodeChoice, Permissions, permits, type Flag } from "./fields.tsx";
 import { movePath, Progress, useFollower } from "./follow.tsx";
-import { afterTakeovers, fate, leaving, standbysOn, targets, type Leaving } from "./leaving.ts";
+import { backupsOn, fate, leaving, standbysOn, targets, type Leaving } from "./leaving.ts";
 import type { VolumeRecord } from "./model.ts";
 import { DataNotes } from "./node.tsx";
 
@@ -26,8 +26,7 @@ async function find(node: Node): Promise<[Forecast, Leaving[]]> {
     get<VolumeRecord[]>("/skep/v1/swarm-volumes"),
     call<Forecast>("POST", "/skep/v1/forecast", { Node: node.ID, Availability: "drain" }),
   ]));
-  const volumes = leaving(node, records, forecast, serviceName);
-  return [afterTakeovers(node, forecast, volumes, serviceName), volumes];
+  return [forecast, leaving(node, records, forecast, serviceName)];
 }
 
 export function Drain({ node, close }: { node: Node; close: () => void }) {
@@ -72,7 +71,7 @@ export function Drain({ node, close }: { node: Node; close: () => void }) {
           {moving.length > 1 && <p class="soft">Volumes of the same task move together, to the node of the first one.</p>}
         </fieldset>
       )}
-      <DataNotes find={(all) => standbysOn(node, all)} />
+      <DataNotes find={(all) => [...new Set(moving.flatMap((one) => backupsOn(one.to, one.volume, all, nodeName))), ...standbysOn(node, all)]} />
       <Progress move={move} />
       {moving.length > 0 && <p class="soft">The forecast for a drain without these moves:</p>}
       {forecast && <Effects forecast={forecast} />}

@@ -1,4 +1,4 @@
-// The volumes that a change of a node affects: those that a drain leaves behind, that a removal loses, and that return. Pure functions.
+// The volumes that a change of a node affects: those that a drain leaves behind, and that a removal loses. Pure functions.
 import type { Forecast } from "../actions/forecast.ts";
 import type { Node } from "../core/rows.ts";
 import { backupState, standbyState, volumeTitle, type Volume, type VolumeRecord } from "./model.ts";
@@ -17,7 +17,6 @@ export interface Leaving {
 }
 
 type Name = (id: string) => string;
-type Move = NonNullable<Forecast["Moves"]>[number];
 
 /** The nodes that accept the tasks of `from`. */
 export function targets(nodes: Iterable<Node>, from: string): Node[] {
@@ -54,29 +53,24 @@ export function fate({ title, services, idle, waits, standby }: Leaving, node: N
   const users = services.join(", ");
   if (standby?.To && !standby.Reason) {
     const delay = standby.FailsOver ? "" : " It is not up to date, so that can take long.";
-    return `${users} ${idle ? "has no task at present" : "stops"}, and its standby on ${nodeName(standby.To)} gets the last changes of ${title} and takes over.${delay}`;
+    const [has, stops, its] = services.length === 1 ? ["has", "stops", "its"] : ["have", "stop", "their"];
+    return `${users} ${idle ? `${has} no task at present` : stops}, and ${its} standby on ${nodeName(standby.To)} gets the last changes of ${title} and takes over.${delay}`;
   }
   const task = waits === undefined ? "" : ` The next task of ${users} ${waits ? "waits for them" : "starts elsewhere without them"}.`;
   return `The files of ${title} stay on ${node.Name}.${task}${standby?.Reason ? ` No standby takes over: ${standby.Reason}.` : ""}`;
-}
-
-/** The managers' simulation of a drain ends before standbys take over. Returns the forecast for the time after that. */
-export function afterTakeovers(node: Node, forecast: Forecast, volumes: readonly Leaving[], serviceName: Name): Forecast {
-  const [Moves, Waits]: [Move[], NonNullable<Forecast["Waits"]>] = [[...(forecast.Moves ?? [])], []];
-  for (const wait of forecast.Waits ?? []) {
-    // A standby names only one of the services that share its volumes, and each slot can have its own.
-    const own = volumes.filter(({ services, standby }) => services.includes(serviceName(wait.Service)) && (standby?.Service !== wait.Service || standby.Slot === wait.Slot));
-    const To = wait.NeedsFiles && own.every((one) => one.standby?.FailsOver) && own[0]?.standby?.To;
-    if (To) Moves.push({ ...wait, From: node.ID, To, FailsOver: true });
-    else Waits.push(wait);
-  }
-  return { ...forecast, Moves, Waits };
 }
 
 /** Warns about the standbys on a node that no longer accepts tasks. */
 export function standbysOn(node: Node, volumes: readonly Volume[]): string[] {
   const titles = volumes.filter((v) => v.Standby?.NodeID === node.ID).map(volumeTitle);
   return titles.length > 0 ? [`${node.Name} has the standby of ${titles.join(", ")}. No failover is possible until another node has a copy.`] : [];
+}
+
+/** Warns about a move of a volume to the node with its backups, or with those of the other volumes of its services. */
+export function backupsOn(to: string, name: string, volumes: readonly Volume[], nodeName: Name): string[] {
+  const users = volumes.find((v) => v.Name === name)?.Services ?? [];
+  const titles = volumes.filter((v) => v.Backup?.NodeID === to && (v.Name === name || v.Services.some((user) => users.includes(user)))).map(volumeTitle);
+  return titles.length > 0 ? [`${nodeName(to)} has all backups of ${titles.join(", ")}. After the move, they are lost together with the files, and new ones fail.`] : [];
 }
 
 /** Describes the volumes whose current files are lost with a node. */
@@ -86,10 +80,4 @@ export function losses(node: Node, volumes: readonly Volume[], nodeName: Name, n
     const users = v.Services.length > 0 ? ` ${v.Services.join(", ")} will ${v.Protected ? "wait for its files" : "run without its files"}.` : "";
     return `The swarm loses the current files of ${volumeTitle(v)}. Last backup: ${backupState(v.Backup, now).text}.${standby}${users}`;
   });
-}
-
-/** Describes the volumes whose directories are on a node, while their files are elsewhere. The managers' forecast lacks their return. */
-export function returns(node: Node, volumes: readonly Volume[], nodeName: Name): string[] {
-  const away = volumes.filter((v) => v.Services.length > 0 && v.Copies?.some((copy) => copy.IsDirectory && copy.NodeID === node.ID));
-  return away.map((v) => `The managers may then bring ${volumeTitle(v)} back from ${nodeName(v.NodeID)} to its directory on ${node.Name}. That briefly interrupts ${v.Services.join(", ")}.`);
 }

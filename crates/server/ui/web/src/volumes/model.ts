@@ -51,6 +51,8 @@ export interface DataProblem {
 export interface Backup {
   Name: string;
   To: string;
+  /** The node that the target names. */
+  NodeID: string | null;
   IsDump: boolean;
   IsScheduled: boolean;
   Time: string | null;

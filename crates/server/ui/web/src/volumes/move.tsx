@@ -9,8 +9,9 @@ import type { Move } from "../service/full.ts";
 import { nodeName } from "../service/traits.tsx";
 import { NodeChoice, Permissions, permits, type Flag } from "./fields.tsx";
 import { movePath, Progress, useFollower } from "./follow.tsx";
-import { targets } from "./leaving.ts";
+import { backupsOn, targets } from "./leaving.ts";
 import { step, volumeTitle, type Volume } from "./model.ts";
+import { DataNotes } from "./node.tsx";
 
 /** `node` is chosen in advance. */
 export function moveVolume(volume: Volume, node = ""): void {
@@ -43,6 +44,7 @@ function MoveDialog({ volume, node, close }: { volume: Volume; node: string; clo
         <NodeChoice label={`From ${from} to`} none="Choose a node…" nodes={targets(store.Nodes.values(), volume.NodeID)} value={to} onChange={choose} />
         <Permissions all={["--replace", "--repin"]} error={refusal} chosen={flags} onChange={setFlags} />
       </fieldset>
+      {to && <DataNotes find={(all) => backupsOn(to, volume.Name, all, nodeName)} />}
       <Progress move={move} />
     </Confirm>
   );

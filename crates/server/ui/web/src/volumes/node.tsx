@@ -8,7 +8,7 @@ import type { Node } from "../core/rows.ts";
 import { Confirm } from "../parts/dialog.tsx";
 import { toast } from "../parts/toast.tsx";
 import { nodeName } from "../service/traits.tsx";
-import { losses, returns, standbysOn } from "./leaving.ts";
+import { losses, standbysOn } from "./leaving.ts";
 import type { Volume } from "./model.ts";
 import { useVolumes } from "./rows.ts";
 
@@ -23,7 +23,7 @@ export function NodeChange({ node, availability, close }: Props & { availability
     <Confirm title={`${label} ${node.Name}?`} label={label} close={close} run={() => applyAvailability(node, availability)} command={docker("node", "update", "--availability", availability, node.Name)}>
       <p>{note}</p>
       <Preview request={{ Node: node.ID, Availability: availability }} />
-      <DataNotes find={(volumes) => (availability === "active" ? returns(node, volumes, nodeName) : standbysOn(node, volumes))} />
+      {availability === "pause" && <DataNotes find={(volumes) => standbysOn(node, volumes)} />}
     </Confirm>
   );
 }
