@@ -113,6 +113,7 @@ fn only_manager_works_on_a_full_disk_and_then_refuses_changes_without_effect() {
     disk.fill();
     let _ = sh(&create("meanwhile")).ok();
     bed.await_text("manager", "skep why", "its disk is full");
+    assert!(sh("skep why").ok().contains("`skep volume prune --copies` removes old copies"));
     sh(&format!("for n in $(seq 99); do {} || exit 1; done", create("c$n"))).fails("the disk of manager manager is full");
     sh(&create("refused")).fails("the disk of manager manager is full");
     bed.await_text("manager", "skep why", "tasks are not replaced, and their states may be outdated");
