@@ -26,7 +26,7 @@ use crate::{
 const MAX_ERRORS: usize = 5;
 
 fn wait_of(task: &Task) -> Wait {
-    task.status.waits_for().unwrap_or_else(|| Wait::of_text(error(task)))
+    task.status.waits_for().unwrap_or(Wait::Other)
 }
 
 fn because(task: &Task) -> String {

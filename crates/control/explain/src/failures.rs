@@ -13,16 +13,14 @@ use skep_types::spec::{MountKind, Placement, Role, ServiceMode};
 use skep_types::standby::Standby;
 use skep_types::volume::on_node;
 
-use crate::Swarm;
 use crate::fit::is_open;
 use crate::volumes::slot_volumes;
+use crate::{Swarm, listed};
 
 /// Managers that tolerate the loss of one.
 const SAFE_MANAGERS: usize = 3;
 /// Max nodes that a reason names. The others usually lack the same.
 const MAX_REASONS: usize = 3;
-/// Max volumes that a problem names.
-const MAX_VOLUMES: usize = 5;
 
 /// Services by their IDs, as forecasts name them.
 type ById<'a> = BTreeMap<String, &'a Service>;
@@ -74,7 +72,9 @@ pub fn failures(
             problems.push(LossProblem { advice: "skep entry ls".to_owned(), ..without_advice("entry", "", text) });
         }
         problems.extend(lost_data(forecast, hostname, &by_id));
-        problems.extend(sole.volumes.get(&id).map(|volumes| lost_idle_volumes(volumes, hostname)));
+        let idle =
+            sole.volumes.get(&id).map(|names| format!("only {hostname} has volumes that no task uses now: {}", listed(names)));
+        problems.extend(idle.map(|text| without_advice("data", "", text)));
         problems.extend(lost_bind_mounts(&moved, hostname));
         problems.extend(lost_layers(&moved, hostname, sole.layers.get(&id).map_or(&[], Vec::as_slice)));
         problems.extend(lost_images(&moved, hostname, sole));
@@ -204,13 +204,6 @@ fn lost_layers(moved: &[&Service], hostname: &str, services: &[String]) -> Vec<L
         without_advice("data", service, text)
     };
     services.iter().filter(|name| moved.iter().any(|service| service.spec.name == **name)).map(problem).collect()
-}
-
-/// Describes the volumes of services that are stopped or removed.
-fn lost_idle_volumes(volumes: &[String], hostname: &str) -> LossProblem {
-    let named = volumes[..volumes.len().min(MAX_VOLUMES)].join(", ");
-    let more = if volumes.len() > MAX_VOLUMES { format!(" and {} more", volumes.len() - MAX_VOLUMES) } else { String::new() };
-    without_advice("data", "", format!("only {hostname} has volumes that no task uses now: {named}{more}"))
 }
 
 /// Returns the services whose tasks would move to nodes that cannot get the image.
