@@ -31,6 +31,14 @@ fn port_on_loopback_leads_from_the_deploying_node_to_the_task() {
         assert_ne!(get(from, &shop.bed.address(to)).code, 0, "{from} to {to}");
     }
     assert!(shop.skep("up").ok().contains("is up to date"));
+
+    let open_on =
+        |host| shop.skep(&format!("service update -d --label-add com.skep.loopback={} shop_web", shop.bed.node_id(host))).ok();
+    open_on("worker2");
+    shop.bed.power_off("worker2");
+    shop.bed.await_text("manager", "skep why", "its ports on loopback are closed, because worker2 is down");
+    open_on("manager");
+    wait("the port on another node", || that(get("manager", "127.0.0.1").out.trim() == "shop", "none"));
 }
 
 #[test]
