@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use skep_options::ServiceOptions;
 use skep_options::standby::{MAX_AGE, is_wanted, span};
-use skep_options::volume::{is_required, recorded_names};
+use skep_options::volume::{is_required, recorded_names, slot_volumes};
 use skep_plan::constraint::fits_all;
-use skep_plan::moving::slot_volumes;
 use skep_plan::volume::is_namesake;
 use skep_types::object::{Node, Service};
 use skep_types::volume_record::{MAX_SLOT, slot_numbers};

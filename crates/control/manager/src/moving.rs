@@ -215,51 +215,17 @@ fn log(state: &VolumeMove, verdict: &Verdict) {
 /// Sends the orders of the current step. The target must accept files before the source sends them, and have the last pass before
 /// it uses them.
 async fn ask(shared: &Shared, clients: &mut BTreeMap<NodeId, VolumeClient>, state: &VolumeMove, reports: &mut Reports) {
+    let mut orders = Orders { shared, clients, id: state.id, volumes: &state.volumes };
     if let Some(restore) = &state.restore {
-        return restore::ask(Orders { shared, clients, id: state.id, volumes: &state.volumes }, state, restore, reports).await;
+        return restore::ask(orders, state, restore, reports).await;
     }
     let store = shared.store();
     let source_first = state.step == MoveStep::LastPass;
     for is_source in [source_first, !source_first] {
-        let (node, action) = match is_source {
-            true => (state.from, source_order(&store, state, reports)),
-            false => (state.to, target_order(&store, state, reports)),
-        };
-        let report = match action {
-            None => None,
-            // A removed node has nothing to confirm.
-            Some(_) if store.node(node).is_none() => Some(VolumeReport::from(OrderState::Complete)),
-            Some(action) => {
-                let client = match clients.get(&node) {
-                    Some(client) => Ok(client.clone()),
-                    None => client(shared, node),
-                };
-                let order = VolumeOrder { id: state.id, volumes: state.volumes.clone(), action };
-                let answer = match client {
-                    Ok(client) => {
-                        clients.insert(node, client.clone());
-                        send(&client, order).await
-                    }
-                    Err(error) => Err(error),
-                };
-                match answer {
-                    Ok(report) => Some(report),
-                    // The node answered that it cannot follow the order.
-                    Err(error) if error.code == Code::FailedPrecondition => {
-                        Some(VolumeReport::from(OrderState::Failed(error.message)))
-                    }
-                    Err(error) => {
-                        tracing::debug!(%node, %error, "volumes: no answer to an order");
-                        clients.remove(&node);
-                        None
-                    }
-                }
-            }
-        };
         if is_source {
-            reports.source = report;
+            reports.source = orders.for_step(state.from, source_order(&store, state, reports)).await;
         } else {
-            reports.target = report;
+            reports.target = orders.for_step(state.to, target_order(&store, state, reports)).await;
         }
     }
 }

@@ -94,6 +94,14 @@ impl Orders<'_> {
             }
         }
     }
+
+    /// Sends the order that a step has for a node, if any.
+    pub(crate) async fn for_step(&mut self, node: NodeId, action: Option<VolumeAction>) -> Option<VolumeReport> {
+        let action = action?;
+        // A removed node has nothing to confirm.
+        let is_removed = self.shared.store().node(node).is_none();
+        if is_removed { Some(VolumeReport::from(OrderState::Complete)) } else { self.report(node, action).await }
+    }
 }
 
 /// Sends the orders of the current step.
@@ -101,12 +109,7 @@ pub(crate) async fn ask(mut orders: Orders<'_>, state: &VolumeMove, restore: &Re
     if matches!(state.step, MoveStep::Copying | MoveStep::LastPass) {
         reports.source = download(&mut orders, state, restore).await;
     }
-    reports.target = match restore::target_order(state, reports) {
-        None => None,
-        // A removed node has nothing to confirm.
-        Some(_) if orders.shared.store().node(state.to).is_none() => Some(VolumeReport::from(OrderState::Complete)),
-        Some(action) => orders.report(state.to, action).await,
-    };
+    reports.target = orders.for_step(state.to, restore::target_order(state, reports)).await;
     if state.step.is_final() {
         // The loop of the moves asks again soon only if both reports are there.
         reports.source.clone_from(&reports.target);

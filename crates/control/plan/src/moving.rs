@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use skep_options::volume::slot_volumes;
 use skep_state::{ObjectKey, Op, Store, Transaction, VolumeChanges};
 use skep_types::moving::{ImageOrder, MoveStep, OrderState, PassGoal, VolumeAction, VolumeMove, VolumeReport};
 use skep_types::object::{Node, NodeState, Service, SlotKey, Task, TaskState, VolumeHome};
@@ -30,7 +31,6 @@ use crate::constraint::{fits_all, repinned};
 use crate::protection::has_previous_manager;
 use crate::volume::{self, Location, Ties, User, is_held};
 use crate::{group, lack_of_room, standby};
-pub use skep_options::volume::slot_volumes;
 
 /// Max duration of the last pass. Meanwhile, the service does not run.
 pub const MAX_LAST_PASS: Duration = Duration::from_secs(30);

@@ -19,6 +19,7 @@ use skep_types::{SetId, Time};
 
 use crate::protection::has_previous_manager;
 use crate::standby::{self, StandbyReports};
+pub use members::unused_on;
 pub(crate) use members::{Source, members, sources};
 pub use users::Users;
 

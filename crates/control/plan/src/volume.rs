@@ -19,6 +19,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use skep_options::volume::slot_volumes;
 use skep_state::Store;
 use skep_types::object::{Node, Service, SlotKey, Task, TaskState, VolumeHome};
 use skep_types::spec::Availability;
@@ -57,7 +58,7 @@ pub(crate) fn holders(store: &Store, service: &Service) -> BTreeSet<NodeId> {
 
 /// True if each slot has its own volume, in a service or in another one of its group.
 pub(crate) fn is_numbered(store: &Store, service: &Service) -> bool {
-    let differ = |one: &Service| moving::slot_volumes(one, 1) != moving::slot_volumes(one, 2);
+    let differ = |one: &Service| slot_volumes(one, 1) != slot_volumes(one, 2);
     differ(service) || group::partners(store, service).into_iter().any(|other| differ(other))
 }
 

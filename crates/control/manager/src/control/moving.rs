@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use skep_options::volume::slot_volumes;
 use skep_plan::constraint::{fits_all, repinned};
-use skep_plan::moving::{Verdict, blocking, change, moved_users, service, slot_volumes};
+use skep_plan::moving::{Verdict, blocking, change, moved_users, service};
 use skep_plan::protection::has_previous_manager;
-use skep_plan::volume::{User, first_disputed, has_files, is_missing, tied};
+use skep_plan::sets::unused_on;
+use skep_plan::volume::{User, first_disputed, has_files, tied};
 use skep_state::{Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::moving::{FoundVolume, MoveRequest, MoveStep, MoveView, VolumeAction, VolumeMove, VolumeOrder, VolumeReport};
@@ -77,7 +79,7 @@ async fn cancel(shared: &Shared, volume: &str) -> Result<(), ControlError> {
     shared
         .decide(|store| -> Result<_, DecisionError> {
             let (set, state) = latest(store, volume)?;
-            let to = name(store, state.to);
+            let to = store.node_name(state.to);
             if state.step >= MoveStep::Switched {
                 let text = match state.step {
                     MoveStep::Cancelled => format!("the move of {volume} was cancelled before"),
@@ -187,10 +189,6 @@ fn started(id: MoveId, found: &Found, to: NodeId, (size, free): (Option<u64>, u6
     VolumeMove { size, free, repin: changes.repin, is_automatic: changes.is_automatic, ..state }
 }
 
-fn name(store: &Store, node: NodeId) -> String {
-    store.node(node).map_or_else(|| node.to_string(), |node| node.description.hostname.clone())
-}
-
 /// Volumes that can move together.
 struct Found {
     /// The slot whose task the move awaits. `None` if no service mounts the volumes.
@@ -229,7 +227,10 @@ fn find(store: &Store, volume: &str, from: Option<NodeId>, target: &Node, repin:
     };
     let mut volumes = match &first {
         Some(first) => tied(store, store.volume_names(&first.service, first.slot)).held_by(store, from),
-        None => left_together(store, volume, from),
+        // The next deploy would find the other volumes of the set apart.
+        None => {
+            store.set_of(volume).into_iter().flat_map(|set| unused_on(store, set, from)).chain([volume.to_owned()]).collect()
+        }
     };
     // A running task also has the volumes without a record on its node.
     volumes.extend(first.iter().filter(|first| runs(first)).flat_map(|first| slot_volumes(&first.service, first.slot)));
@@ -248,7 +249,7 @@ fn find(store: &Store, volume: &str, from: Option<NodeId>, target: &Node, repin:
         return Err(refused(format!("no service uses {volume}, so it can move only after the upgrade of all managers")));
     }
     if let Some(state) = blocking(store, first.as_ref().map(slot_of), &volumes) {
-        let to = name(store, state.to);
+        let to = store.node_name(state.to);
         let volume = state.volumes.first().map_or(volume, String::as_str);
         return Err(refused(format!("{volume} is moving to {to}: wait, or use skep volume move --cancel {volume}")));
     }
@@ -271,16 +272,6 @@ fn find(store: &Store, volume: &str, from: Option<NodeId>, target: &Node, repin:
     Ok(Found { first, from, volumes, users, containers })
 }
 
-/// Returns a volume without users, and the others of its set that have none. The next deploy would find them apart.
-fn left_together(store: &Store, volume: &str, holder: NodeId) -> BTreeSet<String> {
-    let is_left = |name: &&String| {
-        store.volume(name).is_some_and(|record| record.holder == holder && !is_missing(store, record))
-            && store.volume_users(name, None).is_empty()
-    };
-    let others = store.set_of(volume).into_iter().flat_map(|set| &set.volumes).filter(is_left);
-    others.cloned().chain([volume.to_owned()]).collect()
-}
-
 /// Finds the running task that has its own files under the name of a volume, and its node.
 fn running(store: &Store, volume: &str, from: Option<NodeId>) -> Result<(User, NodeId), ControlError> {
     let uses = |task: &&Arc<Task>| {
@@ -288,7 +279,7 @@ fn running(store: &Store, volume: &str, from: Option<NodeId>) -> Result<(User, N
         task.is_desired() && task.status.state == TaskState::Running && store.service(task.service).is_some_and(has_it)
     };
     let all: Vec<&Arc<Task>> = store.tasks_near_volume(volume).filter(uses).collect();
-    let nodes: BTreeSet<String> = all.iter().filter_map(|task| Some(name(store, task.node?))).collect();
+    let nodes: BTreeSet<String> = all.iter().filter_map(|task| Some(store.node_name(task.node?))).collect();
     let tasks: Vec<&Arc<Task>> = all.into_iter().filter(|task| from.is_none() || task.node == from).collect();
     let task = match tasks[..] {
         [task] => task,
@@ -332,7 +323,7 @@ fn check_constraints(store: &Store, service: &Service, from: NodeId, target: &No
         && fits_all(&moved, target)
         && let Some(constraint) = constraints.iter().find(excludes)
     {
-        let source = name(store, from);
+        let source = store.node_name(from);
         return Err(refused(format!(
             "{service_name} is bound to {source} by {constraint}: add --repin to bind it to {host}, and change the stack file"
         )));

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use skep_options::volume::slot_volumes;
 use skep_plan::constraint::fits_all;
-use skep_plan::moving::{in_progress, slot_volumes};
+use skep_plan::moving::in_progress;
 use skep_plan::volume::{Ties, User, is_disputed, is_missing, moved_since_backup, record_at, tied};
 use skep_plan::{should_restart, standby};
 use skep_state::{ObjectKey, Op, Store, Transaction, VolumeChanges};

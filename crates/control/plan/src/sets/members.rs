@@ -64,6 +64,14 @@ fn idle_holder(store: &Store, set: &VolumeSet) -> Option<NodeId> {
     Some(store.volume(set.volumes.iter().find(|name| is_written(store, name))?)?.holder)
 }
 
+/// Returns the volumes of a set that have lost their users, and whose files a node holds.
+pub fn unused_on(store: &Store, set: &VolumeSet, node: NodeId) -> impl Iterator<Item = String> {
+    let is_unused = move |name: &&String| {
+        volume::is_held(store, name, node) && is_written(store, name) && store.volume_users(name, None).is_empty()
+    };
+    set.volumes.iter().filter(is_unused).cloned()
+}
+
 /// Returns the volumes on a source that belong to a set, with their users. Volumes that have lost their users stay.
 pub(crate) fn members(store: &Store, set: &VolumeSet, source: &Source<'_>) -> (BTreeSet<String>, Ties) {
     let Some(user) = source.running() else {
@@ -71,12 +79,9 @@ pub(crate) fn members(store: &Store, set: &VolumeSet, source: &Source<'_>) -> (B
         return (ties.held_by(store, source.node).into_iter().filter(|name| volume::has_intact(store, name)).collect(), ties);
     };
     let ties = volume::tied(store, store.volume_names(&user.service, user.slot));
-    let is_unused = |name: &&String| {
-        volume::is_held(store, name, source.node) && is_written(store, name) && store.volume_users(name, None).is_empty()
-    };
     let mut names = slot_volumes(&user.service, user.slot);
     names.extend(ties.held_by(store, source.node));
-    names.extend(set.volumes.iter().filter(is_unused).cloned());
+    names.extend(unused_on(store, set, source.node));
     (names, ties)
 }
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use skep_options::VOLUME_WAIT;
 use skep_options::volume::requests_protection;
+use skep_options::volume::slot_volumes;
 use skep_state::{Op, Store, Transaction, VolumeChanges};
 use skep_types::object::{Cluster, Node, NodeState, Service, Task};
 use skep_types::stamp::{ClaimedFiles, NodeVolume, Stamp};
@@ -18,7 +19,6 @@ use skep_types::{NodeId, ServiceId, Time};
 
 use super::locate::{generation, is_restored};
 use super::{names_of, waits};
-use crate::moving::slot_volumes;
 
 /// More changes of its holder than a volume has while a backup is kept.
 const UNREACHED_GENERATIONS: u64 = 1 << 20;
