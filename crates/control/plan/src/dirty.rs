@@ -239,7 +239,7 @@ fn node_inputs(node: &Node) -> impl PartialEq {
 /// The fields of a set that affect planning.
 fn set_inputs(set: &VolumeSet) -> impl PartialEq + Default + use<> {
     (
-        set.volume_move.as_ref().map(|state| (state.id, state.step, state.is_confirmed)),
+        set.volume_move.as_ref().map(|state| (state.id, state.step, state.is_confirmed, state.error.is_some())),
         set.standby.as_ref().map(|standby| (standby.id, standby.step, standby.is_manual, standby.error.is_some())),
     )
 }

@@ -9,6 +9,9 @@
 //! The leader sends [`source_order`] and [`target_order`] to the two nodes, and gives their reports to [`judge`]. [`change`]
 //! turns the result into a transaction. Everything that a new leader needs is in the tables, and nodes can get each order several
 //! times.
+//!
+//! A move never returns to its source after the switch. The task on the target has no lease yet, and the managers cannot tell a host
+//! without power from one that is cut off and keeps writing. So the move [stalls](stall), and a user chooses the files.
 
 pub mod restore;
 
@@ -34,6 +37,8 @@ use crate::{group, lack_of_room, standby};
 
 /// Max duration of the last pass. Meanwhile, the service does not run.
 pub const MAX_LAST_PASS: Duration = Duration::from_secs(30);
+/// Time after the switch in which the report of the target may still lack the files.
+const REPORT_DELAY: Duration = Duration::from_secs(30);
 /// Number of failures in one step after which a move is cancelled.
 const MAX_FAILURES: u32 = 3;
 /// Time for the nodes to confirm the end of a move. Afterwards, the source has deleted its copy anyway.
@@ -358,7 +363,12 @@ pub fn judge(store: &Store, state: &VolumeMove, reports: &Reports, now: Time) ->
             };
             let has_lost = || store.volume_names(service, state.slot).iter().any(is_lost);
             let is_over = next.is_none_or(|task| runs(task) || (task.node.is_none() && is_split(task)) || has_lost());
-            return if is_over { Verdict::Enter(MoveStep::Done) } else { Verdict::Wait };
+            return match stall(store, state, service, age) {
+                _ if is_over => Verdict::Enter(MoveStep::Done),
+                error if error == state.error => Verdict::Wait,
+                Some(error) => Verdict::Repeat(error),
+                None => Verdict::Enter(MoveStep::Switched),
+            };
         }
         _ => {}
     }
@@ -395,6 +405,34 @@ pub fn judge(store: &Store, state: &VolumeMove, reports: &Reports, now: Time) ->
         }
         _ => Verdict::Wait,
     }
+}
+
+/// Returns the error of a move whose target was lost after the switch, with the way back to the source.
+fn stall(store: &Store, state: &VolumeMove, service: &Arc<Service>, age: Duration) -> Option<String> {
+    let is_lost = |name: &String| store.volume(name).is_some_and(|record| volume::is_missing(store, record));
+    let (from, to, volume) = (name(store, state.from), store.node_name(state.to), state.volumes.first()?);
+    let (cause, caution) = match store.node(state.to) {
+        None => ("was removed", "Make sure that it is off"),
+        Some(node) if node.state == NodeState::Down => ("is down", "Wait for it, or make sure that it is off"),
+        Some(_) if age > REPORT_DELAY && state.volumes.iter().any(is_lost) => ("has lost the files", "Check its disk"),
+        Some(_) => return None,
+    };
+    let users = moved_users(store, service, state.slot);
+    let can_return = |node: &Arc<Node>| node.accepts_tasks() && users.iter().all(|user| user.excludes(node).is_none());
+    let command = match store.node(state.from).is_some_and(can_return) {
+        true => format!("skep volume use {volume} {from}"),
+        false => format!("skep why {} names the commands", service.spec.name),
+    };
+    Some(format!(
+        "{volume} has moved to {to}, which {cause}. {caution}, and continue with the files that {from} had when the task stopped: \
+         {command}"
+    ))
+}
+
+/// True if the target of a volume's move was lost after the switch.
+pub(crate) fn has_stalled(store: &Store, volume: &str) -> bool {
+    let mut all = moves(store, |step| step == MoveStep::Switched);
+    all.any(|state| state.error.is_some() && state.volumes.iter().any(|name| name == volume))
 }
 
 fn failure(state: &VolumeMove, text: String) -> Verdict {

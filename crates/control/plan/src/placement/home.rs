@@ -122,7 +122,8 @@ impl Destination {
         {
             return forever(id, Cause::Left(name));
         }
-        let cause = match (names.iter().find(is_lost).filter(|_| !is_bound), store.node(id), usable(id)) {
+        let lost = names.iter().find(is_lost).filter(|name| !is_bound || moving::has_stalled(store, name));
+        let cause = match (lost, store.node(id), usable(id)) {
             (Some(name), _, _) => Cause::Missing(name.clone()),
             (None, _, Some(node)) => return Self::Home(Arc::clone(node)),
             (None, Some(node), None) if !meets_constraints(node) => Cause::Excluded,

@@ -223,6 +223,9 @@ impl Waiting<'_> {
         // The source of a move has every change up to the switch, which no backup has.
         let source = moving::just_left(self.store, volume, holder);
         found.sort_by_key(|remedy| !matches!(remedy, Remedy::Use { node, empty: false, .. } if Some(*node) == source));
+        // A drain or a constraint is the usual reason for a move.
+        let source = source.and_then(|id| self.store.node(id)).filter(|node| node.state == NodeState::Ready);
+        found.splice(0..0, source.into_iter().flat_map(|node| self.admit(node)));
         if found.is_empty() { self.make_room(holder) } else { found }
     }
 

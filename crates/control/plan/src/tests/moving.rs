@@ -2,6 +2,8 @@
 
 use skep_types::MoveId;
 use skep_types::moving::{MoveStep, OrderState, PassGoal, VolumeAction, VolumeMove, VolumeReport};
+use skep_types::stamp::NodeVolumes;
+use skep_types::volume_record::Remedy;
 
 use super::*;
 use crate::moving::{MAX_LAST_PASS, Reports, Verdict, begin, change, judge, source_order, target_order};
@@ -61,6 +63,25 @@ impl Moving {
         while self.state().step != step {
             assert_ne!(self.decide(&complete()), Verdict::Wait, "{:?}", self.state());
         }
+    }
+
+    /// Switches, and changes the target before it starts the task. Returns the error of the move.
+    fn lose_target(&mut self, lose: impl FnOnce(&mut Node)) -> String {
+        self.reach(MoveStep::LastPass);
+        let set = self.w.store.set_of("pg").unwrap();
+        self.w.commit(change(&self.w.store, set, Verdict::Enter(MoveStep::Switched), self.w.now).unwrap());
+        let task = self.w.store.tasks().find(|task| task.is_desired()).unwrap().clone();
+        self.w.report(&task, TaskState::Rejected);
+        self.w.node(self.to, lose);
+        self.w.now = self.w.now.after(Duration::from_secs(31));
+        self.decide(&Reports::default());
+        self.w.pass(600);
+        assert_eq!((self.decide(&Reports::default()), self.place()), (Verdict::Wait, 0));
+        self.state().error.unwrap()
+    }
+
+    fn first_remedy(&self) -> Remedy {
+        self.w.store.tasks().find(|task| task.is_desired()).unwrap().remedies()[0].clone()
     }
 
     /// Returns the node of the running task, or 0.
@@ -147,6 +168,40 @@ fn each_failure_before_the_switch_returns_the_task_to_its_node() {
             assert!(m.place() == m.from || reason.contains("uses the volume") && m.place() != 0, "{step:?} {reason}");
         }
     }
+}
+
+#[test]
+fn target_that_is_lost_after_the_switch_stalls_the_move_until_it_returns() {
+    let mut m = Moving::new();
+    m.w.update(|s| s.task.restart = None);
+    let error = m.lose_target(|n| n.state = NodeState::Down);
+    assert!(error.contains("which is down") && error.ends_with(&format!("skep volume use pg host{}", m.from)), "{error}");
+    m.w.node(m.to, |n| n.state = NodeState::Ready);
+    m.w.pass(60);
+    m.reach(MoveStep::Done);
+    assert_eq!((m.place(), m.state().error), (m.to, None));
+}
+
+#[test]
+fn way_back_to_a_drained_source_begins_with_its_activation() {
+    let mut m = Moving::new();
+    m.w.update(|s| s.task.restart = None);
+    m.reach(MoveStep::LastPass);
+    m.w.node(m.from, |n| n.spec.availability = Availability::Drain);
+    let error = m.lose_target(|n| n.state = NodeState::Down);
+    assert!(error.contains("skep why"), "{error}");
+    assert_eq!(m.first_remedy(), Remedy::Activate(NodeId(m.from)));
+}
+
+#[test]
+fn task_gets_remedies_if_the_target_loses_the_files_after_the_switch() {
+    let mut m = Moving::new();
+    m.w.update(|s| s.task.restart = None);
+    let error = m.lose_target(|n| {
+        (n.description.volumes, n.description.disk_error) = (Some(NodeVolumes::default()), "Input/output error".into());
+    });
+    assert!(error.contains("has lost the files"), "{error}");
+    assert!(matches!(m.first_remedy(), Remedy::Use { node, .. } if node.0 != m.to), "{:?}", m.first_remedy());
 }
 
 #[test]

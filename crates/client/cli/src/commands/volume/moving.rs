@@ -132,24 +132,6 @@ pub(super) fn vanished(what: &str) -> Failure {
     ))
 }
 
-/// Fails if the target of a move was lost before the task has started there. The managers wait for it without a limit.
-async fn require_target(client: &Client, state: &MoveStatus) -> Result<(), Failure> {
-    if state.step != "switched" {
-        return Ok(());
-    }
-    let node = async |id: &str| client.call("GET", &format!("/nodes/{}", escape(id)), None).await.unwrap_or_default();
-    let target = node(&state.to).await;
-    if target["Status"]["State"] != "down" {
-        return Ok(());
-    }
-    let (source, volume) = (node(&state.from).await, state.volumes.first().map_or("", String::as_str));
-    let [from, to] = [&source, &target].map(|node| text(&node["Description"]["Hostname"]));
-    Err(Failure::new(format!(
-        "{to} has the files of {volume}, and is down. Wait for it, or continue with those that {from} had when the task stopped: skep \
-         volume use {volume} {from}"
-    )))
-}
-
 /// Shows the progress until the move with this ID has ended.
 async fn follow(client: &Client, path: &str, id: &str, names: &Names, screen: &mut Screen) -> Result<(), Failure> {
     let mut answered = Instant::now();
@@ -168,8 +150,9 @@ async fn follow(client: &Client, path: &str, id: &str, names: &Names, screen: &m
                 if state.step == "done" {
                     return Ok(());
                 }
-                if let Err(failure) = require_target(client, &state).await {
-                    return screen.end().and(Err(failure));
+                // The managers wait for a lost target without a limit.
+                if let Some(error) = state.error.filter(|_error| state.step == "switched") {
+                    return screen.end().and(Err(Failure::new(error)));
                 }
             }
             Err(ClientError::Refused { status: 500 | 503, .. }) if answered.elapsed() < PATIENCE => {}
