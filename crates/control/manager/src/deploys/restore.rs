@@ -13,6 +13,7 @@ use skep_types::Time;
 use skep_types::control::{Code, ControlError, ControlRequest, ControlResponse};
 use skep_types::deploy::Deploy;
 use skep_types::moving::{MoveRequest, OrderState, VolumeMove};
+use skep_types::object::NodeState;
 use skep_types::operation::{BackupSelection, RestoreAttempt, RestoreStage, StackRestore, VolumeRestore};
 use skep_types::restore::{BackupAnswer, BackupGoal, BackupRequest, RestoreSource};
 use skep_types::stack_plan::RestoreGoal;
@@ -165,7 +166,15 @@ async fn step(shared: &Shared, deploy: Arc<Deploy>) -> String {
         Ok(outcome) => outcome,
         // The request may have had its effect. The next step finds that out.
         Err(error) if error.reason().is_some_and(|reason| reason.is_election()) => None,
-        Err(error) => Some(Outcome::Failed(error.plain().to_owned())),
+        Err(error) => {
+            let store = shared.store();
+            let node = restore::current(&deploy).and_then(|(_, volumes)| store.node(volumes.node));
+            Some(Outcome::Failed(match node {
+                // The error advises an option of `volume restore`.
+                Some(node) if node.state != NodeState::Ready => format!("{} is {}", node.name(), node.state.as_str()),
+                _ => error.plain().to_owned(),
+            }))
+        }
     };
     let Some(outcome) = outcome else {
         tokio::time::sleep(POLL).await;
@@ -193,8 +202,11 @@ async fn work(shared: &Shared, deploy: &Deploy) -> Result<Option<Outcome>, Contr
         request.source = volumes.replaced.map(|id| RestoreSource::Kept(id.to_string()));
     }
     let Some(attempt) = state.attempt else {
-        let is_due = restore::is_due(&shared.store(), state, volumes, shared.clock.now());
-        return if is_due { prepare(shared, state, volumes, &request).await.map(Some) } else { Ok(None) };
+        return match restore::next_attempt(&shared.store(), state, volumes, shared.clock.now()) {
+            Ok(Some(volumes)) => prepare(shared, state, volumes, &request).await.map(Some),
+            Ok(None) => Ok(None),
+            Err(cause) => Ok(Some(Outcome::Failed(cause))),
+        };
     };
     let is_cancelled = restore::is_cancelled(deploy, state);
     // An attempt whose move may be in progress must not count as failed.
@@ -224,10 +236,9 @@ async fn work(shared: &Shared, deploy: &Deploy) -> Result<Option<Outcome>, Contr
 async fn prepare(
     shared: &Shared,
     state: &StackRestore,
-    volumes: &VolumeRestore,
+    mut volumes: VolumeRestore,
     request: &BackupRequest,
 ) -> Result<Outcome, ControlError> {
-    let mut volumes = volumes.clone();
     if volumes.backups.is_empty() {
         let Some(chosen) = choose(shared, request, &state.done).await? else { return Ok(Outcome::NoBackups) };
         volumes = VolumeRestore { replaced: volumes.replaced, ..chosen };

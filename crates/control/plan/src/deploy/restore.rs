@@ -9,32 +9,36 @@
 //!
 //! The leader works on the [`current`] volumes, and gives each result to [`record`].
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use skep_options::SCALE_MAX;
 use skep_state::Store;
 use skep_types::deploy::{Deploy, DeployState, DeployStep, StepState};
 use skep_types::moving::{MoveStep, VolumeMove};
-use skep_types::object::{NodeState, Service};
+use skep_types::object::{Node, NodeState, Service};
 use skep_types::operation::{Operation, RestoreAttempt, RestoreStage, StackRestore, VolumeRestore};
 use skep_types::spec::ServiceSpec;
 use skep_types::stack::STOPPED_LABEL;
 use skep_types::volume::on_node;
-use skep_types::{MoveId, Time};
+use skep_types::{MoveId, NodeId, Time};
 use skep_units::text::brief;
 
 use super::operation::{apply_all, is_stopping, start};
 use super::{MAX_ERROR, ServiceWrite, ServiceWriter};
 use crate::constraint::{bound_to, fits_all};
+use crate::lack_of_room;
 use crate::moving::require_binds;
 use crate::stack::{started, stopped, volumes_of};
-use crate::volume::is_held;
+use crate::volume::{is_held, tied};
 
 /// Attempts for the same volumes. One fails whenever their node is down for some seconds.
 const MAX_ATTEMPTS: usize = 3;
 /// Time between two attempts.
 const RETRY: Duration = Duration::from_secs(5);
-/// The same while their node is down. That is enough for a reboot.
+/// Time for which their node is down before another one gets the files. That cannot be taken back, so a restart of a daemon is awaited.
+const RELOCATION: Duration = Duration::from_secs(15);
+/// Time for which it is awaited if no other node can get them. That is enough for a reboot.
 const RETURN: Duration = Duration::from_secs(120);
 
 /// The result of the leader's work on the [`current`] volumes.
@@ -64,11 +68,45 @@ pub fn is_cancelled(deploy: &Deploy, state: &StackRestore) -> bool {
     deploy.is_cancelled && state.stage != RestoreStage::Undoing
 }
 
-/// True if the next attempt may begin.
-#[must_use]
-pub fn is_due(store: &Store, state: &StackRestore, volumes: &VolumeRestore, now: Time) -> bool {
-    let is_away = store.node(volumes.node).is_some_and(|node| node.state != NodeState::Ready);
-    state.failures.last().is_none_or(|failed| now.since(*failed) >= if is_away { RETURN } else { RETRY })
+/// Returns the volumes for the next attempt, with another node if theirs is lost. `None` until that attempt is due.
+///
+/// # Errors
+/// If their node is lost, and no other one can take its place.
+pub fn next_attempt(
+    store: &Store,
+    state: &StackRestore,
+    volumes: &VolumeRestore,
+    now: Time,
+) -> Result<Option<VolumeRestore>, String> {
+    if state.failures.last().is_some_and(|failed| now.since(*failed) < RETRY) {
+        return Ok(None);
+    }
+    let away = match store.node(volumes.node) {
+        Some(node) if node.state == NodeState::Down => now.since(node.state_since),
+        Some(node) => return Ok((node.state == NodeState::Ready).then(|| volumes.clone())),
+        // The node is chosen together with the backups.
+        None if volumes.node == NodeId::default() => return Ok(Some(volumes.clone())),
+        None => Duration::MAX,
+    };
+    let ties = tied(store, [volumes.volume.clone()]);
+    let is_beside = |node: &Node| state.done.iter().any(|done| done.node == node.id && ties.volumes.contains(&done.volume));
+    // The user has not agreed to a change of constraints.
+    let others = store.ranked().filter_map(|(_, id)| store.node(id));
+    let others = others.filter(|node| node.accepts_tasks() && node.has_working_disks(&ties.volumes) && ties.fit(node));
+    let rank =
+        |node: &&Arc<Node>| (!is_beside(node), lack_of_room(store, &ties.users, node).is_some(), node.description.disk());
+    let host = &volumes.host;
+    match (others.min_by_key(rank), state.stage) {
+        (Some(node), RestoreStage::Restoring | RestoreStage::Completing) => {
+            let moved = VolumeRestore { node: node.id, host: node.name().to_owned(), is_holder: false, ..volumes.clone() };
+            Ok((away >= RELOCATION).then_some(moved))
+        }
+        _ if away < RETURN => Ok(None),
+        (_, RestoreStage::Undoing) => Err(format!("{host}, which has the previous files, is down")),
+        _ => {
+            Err(format!("{host} is down, and no other node suits its services: repeat the command to bind them to another one"))
+        }
+    }
 }
 
 /// Returns the result of an attempt that has begun, from the latest move of its volumes. `None` while that is in progress.
@@ -171,6 +209,10 @@ pub(super) fn advance(
             RestoreStage::Restoring | RestoreStage::Completing | RestoreStage::Undoing if !state.open.is_empty() => {
                 return None;
             }
+            RestoreStage::Restoring | RestoreStage::Completing if !lost(writer.tables(), state).is_empty() => {
+                state.open = lost(writer.tables(), state);
+                return None;
+            }
             RestoreStage::Restoring => {
                 stop_steps(&mut deploy.steps, writer.tables());
                 RestoreStage::Switching
@@ -201,6 +243,14 @@ pub(super) fn advance(
             }
         };
     }
+}
+
+/// Returns the restored volumes whose node was lost since.
+fn lost(store: &Store, state: &StackRestore) -> Vec<VolumeRestore> {
+    let is_lost = |volumes: &&VolumeRestore| store.node(volumes.node).is_none_or(|node| node.state == NodeState::Down);
+    // A second restore replaces restored files, so the previous ones cannot return.
+    let reopened = |volumes: &VolumeRestore| VolumeRestore { is_holder: false, ..volumes.clone() };
+    state.done.iter().filter(is_lost).map(reopened).collect()
 }
 
 fn stay_stopped(stack: &str, state: &mut StackRestore) -> DeployState {

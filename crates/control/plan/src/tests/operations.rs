@@ -245,6 +245,28 @@ fn stack_stays_stopped_if_its_files_are_of_different_times_or_it_was_stopped_bef
 }
 
 #[test]
+fn restore_leaves_a_lost_node_unless_a_service_is_bound_to_it() {
+    for (is_bound, is_restored) in [(false, false), (false, true), (true, false)] {
+        let mut db = spec("db 1 pg");
+        db.task.placement.constraints.extend(is_bound.then(|| Placement::tie_to(NodeId(1))));
+        let mut w = shop([db]);
+        let holder = w.store.volume("pg").unwrap().holder;
+        let mut deploy = w.begin_goal(&StackGoal::Restored(w.restore_goal(Stack::default(), &[("pg", 1)])));
+        w.attempt(&mut deploy, "pg", if is_restored { restored(1) } else { Outcome::Failed("no answer".to_owned()) });
+        let since = w.now;
+        w.node(holder.0, |node| (node.state, node.state_since) = (NodeState::Down, since));
+        w.operate(&mut deploy);
+        let (state, volumes) = restore::current(&deploy).unwrap();
+        let after = |seconds| {
+            let next = restore::next_attempt(&w.store, state, volumes, since.after(Duration::from_secs(seconds)));
+            next.map(|next| next.map(|next| (next.node == holder, next.is_holder)))
+        };
+        assert_eq!((after(10), after(60)), (Ok(None), Ok((!is_bound).then_some((false, false)))));
+        assert_eq!(after(120).is_err_and(|error| error.contains("repeat the command")), is_bound);
+    }
+}
+
+#[test]
 fn version_follows_the_files_away_from_the_node_to_which_it_was_tied() {
     let tied = |text: &str, node| {
         let mut spec = spec(text);
