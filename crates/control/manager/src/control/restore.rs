@@ -357,7 +357,14 @@ fn started(
     if blocking(store, Some((user.service.id, user.slot)), &volumes).is_some() {
         return Err(refused(format!("other volumes of {name} are moving or being restored: wait for that")));
     }
-    let restore = Restore { source: Some(job.source), backups: backups.to_vec(), may_be_installed: false };
+    let source = match (&job.source, Download::new(store, &job.source)) {
+        // The restore then outlasts the service. A node keeps backups under the name of that service.
+        (RestoreSource::Scheduled(_), Ok(Download { order, .. })) if order.node.is_none() => {
+            RestoreSource::Target { location: order.from, access: Box::new(order.access) }
+        }
+        _ => job.source,
+    };
+    let restore = Restore { source: Some(source), backups: backups.to_vec(), may_be_installed: false };
     let state = restore::begin(id, (user.service.id, user.slot), (from, job.node.id), restore, now);
     let state = VolumeMove { repin: request.repin && from != job.node.id, ..state };
     Ok(moving::begin(store, state, now))
