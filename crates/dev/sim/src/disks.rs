@@ -94,6 +94,9 @@ pub(crate) struct Disk {
     pub(crate) is_failing: bool,
     /// The daemon has noticed that.
     pub(crate) is_noticed: bool,
+    /// Number of programs that fill the disk, and that keep it busy.
+    pub(crate) fillers: usize,
+    pub(crate) loads: usize,
     /// The daemon creates volumes without stamps, as version 0.1.0 did.
     pub(crate) is_earlier_release: bool,
 }
@@ -106,6 +109,19 @@ impl Disk {
 
     fn access(&self) -> Result<(), String> {
         if self.is_failing { Err("Input/output error".to_owned()) } else { Ok(()) }
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.fillers > 0
+    }
+
+    fn is_slow(&self) -> bool {
+        self.loads > 0
+    }
+
+    /// Fails if the disk cannot store further rows or files.
+    pub(crate) fn accept(&self) -> Result<(), String> {
+        if self.is_full() { Err("No space left on device".to_owned()) } else { self.access() }
     }
 
     /// Copies volumes at one moment.

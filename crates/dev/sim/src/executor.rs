@@ -262,7 +262,7 @@ impl Executor for SimExecutor {
             engine_version: "sim".into(),
             form: skep_types::object::OBJECT_FORMAT,
             volumes: self.with_disk(|disk| disk.report()),
-            has_full_disk: self.lock().has_full_disk,
+            has_full_disk: self.with_disk(|disk| disk.is_full()) || self.lock().has_full_disk,
             disk_error: if self.with_disk(|disk| disk.is_noticed) { "Input/output error".into() } else { String::new() },
             has_standbys: self.with_disk(|disk| disk.has_standbys()),
             ..NodeDescription::default()

@@ -117,7 +117,7 @@ fn sequences(o: &Options, count: u64) -> ExitCode {
     let sum = |of: fn(&data::Outcome) -> u64| outcomes.iter().map(of).sum::<u64>();
     println!(
         "{failed} of {} sequences broke an invariant; {:.1} hours simulated in {:.0} s: {} rows, {} moves, {} failovers with a loss, \
-         {} accepted losses, {} backups, {} commands from advice",
+         {} accepted losses, {} backups, {} restores, {} commands from advice",
         outcomes.len(),
         sum(|outcome| outcome.seconds) as f64 / 3600.0,
         begin.elapsed().as_secs_f64(),
@@ -126,6 +126,7 @@ fn sequences(o: &Options, count: u64) -> ExitCode {
         sum(|outcome| outcome.counts.failovers),
         sum(|outcome| outcome.counts.accepted),
         sum(|outcome| outcome.counts.backups),
+        sum(|outcome| outcome.counts.restores),
         sum(|outcome| outcome.counts.remedies),
     );
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }

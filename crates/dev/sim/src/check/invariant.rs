@@ -39,7 +39,7 @@ pub enum Invariant {
     PlannedActions,
     /// Backups have the newest files, and outlast those of other files.
     Backups,
-    /// Volumes keep their standby.
+    /// Volumes keep their standby and their backups.
     KeptProtection,
     /// The status of data is not better than the truth.
     TrueStatus,
@@ -95,7 +95,9 @@ impl Invariant {
             Self::Backups => {
                 "A backup contains the newest files of its time. Retention never deletes a backup in favour of one with another origin."
             }
-            Self::KeptProtection => "A volume with files keeps its standby, unless a request has named that loss.",
+            Self::KeptProtection => {
+                "A volume with files keeps its standby and its backups, unless a request has named that loss."
+            }
             Self::TrueStatus => "What the status says about a copy or a backup is never better than the truth.",
             Self::Advice => "Without faults, a task runs, or it waits and `skep why` names a command that lets it run.",
             Self::Containment => {

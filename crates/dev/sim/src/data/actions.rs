@@ -3,8 +3,9 @@
 
 use crate::rng::Rng;
 
-/// Number of steps in a sequence.
+/// Number of common steps in a sequence, and of the [slow or narrow faults](rare_action) among them.
 const STEPS: usize = 30;
+const RARE_STEPS: usize = 3;
 
 /// How the database is created.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,6 +67,10 @@ pub enum Outage {
     LoseVolumes,
     /// The disk with the volumes returns errors, while the daemon keeps running.
     FailDisk,
+    /// That disk has no room for rows or copies.
+    FillDisk,
+    /// That disk is so busy that copies take minutes. Containers keep writing.
+    SlowDisk,
     /// The host reaches no other one.
     Cut,
     /// The host reaches only the standby.
@@ -111,12 +116,16 @@ pub enum Action {
     RemoveNode(Target),
     /// `volume move --repin --replace`.
     Move(Target),
+    /// The same, and its target is lost for a number of seconds as soon as the move has switched.
+    MoveAndLose(Target, Outage, u64),
     /// `volume move --cancel`.
     CancelMove,
     /// `volume use`.
     Use(Target),
     /// `volume restore`.
     Restore,
+    /// `stack restore`.
+    RestoreStack,
     /// `volume rm` for both volumes.
     RemoveVolumes(Target),
     /// Add or remove the standby.
@@ -153,7 +162,7 @@ pub enum Then {
 /// An action with its sequel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Step {
-    /// Position in the generated sequence.
+    /// Identifies the step in the generated sequence.
     pub number: usize,
     /// The action.
     pub action: Action,
@@ -210,6 +219,25 @@ fn action(rng: &mut Rng) -> Action {
     }
 }
 
+/// Returns a fault that must last long, or hit a moment that [`action`] would rarely find.
+fn rare_action(rng: &mut Rng) -> Action {
+    use Outage::*;
+    let elsewhere = pick(rng, &[Target::Standby, Target::Former, Target::Other(0)]);
+    let any = pick(rng, &[Target::Holder, Target::Standby, elsewhere]);
+    let seconds = pick(rng, &[8, 45, 200, 200]);
+    match rng.below(6) {
+        0 | 1 => Action::Lose(any, FillDisk, seconds),
+        2 | 3 => Action::Lose(any, SlowDisk, seconds),
+        4 => Action::MoveAndLose(elsewhere, pick(rng, &[PowerLoss, Cut, FailDisk, LoseVolumes]), seconds),
+        _ => Action::RestoreStack,
+    }
+}
+
+fn sequel(rng: &mut Rng) -> Then {
+    let hurry = Then::Hurry(rng.range(0..100) * rng.range(0..120));
+    pick(rng, &[hurry, Then::Wait, Then::Wait, Then::Insist])
+}
+
 /// Returns the swarm and the steps of a seed.
 #[must_use]
 pub fn generate(seed: u64) -> (Setup, Vec<Step>) {
@@ -222,8 +250,11 @@ pub fn generate(seed: u64) -> (Setup, Vec<Step>) {
     let step = |number| {
         let action = if is_stopped && rng.chance(600) { Action::Deploy } else { action(rng) };
         is_stopped = matches!(action, Action::ScaleDown | Action::Remove) || (is_stopped && action != Action::Deploy);
-        let hurry = Then::Hurry(rng.range(0..100) * rng.range(0..120));
-        Step { number, action, then: pick(rng, &[hurry, Then::Wait, Then::Wait, Then::Insist]) }
+        Step { number, action, then: sequel(rng) }
     };
-    (setup, (0..STEPS).map(step).collect())
+    let mut steps: Vec<Step> = (0..STEPS).map(step).collect();
+    for number in STEPS..STEPS + RARE_STEPS {
+        steps.insert(rng.below(steps.len()), Step { number, action: rare_action(rng), then: sequel(rng) });
+    }
+    (setup, steps)
 }

@@ -59,6 +59,8 @@ pub struct Counts {
     pub accepted: u64,
     /// Backups that were compared with the rows.
     pub backups: u64,
+    /// Restores that have replaced the files.
+    pub restores: u64,
     /// Advice that was followed.
     pub remedies: u64,
 }
@@ -95,6 +97,10 @@ pub(super) struct Ledger {
     displaced_at: Time,
     /// The start and the end of each host's last outages, as far as they followed each other closely.
     outages: BTreeMap<usize, (Time, Time)>,
+    /// The time until which a disk is full or slow. That excuses delays, but neither a loss nor a wrong status.
+    strained_until: Time,
+    /// The restores that have switched.
+    restores: BTreeSet<MoveId>,
     /// The end of the last outage that was not planned.
     failed_until: Time,
     pub(super) counts: Counts,
@@ -113,6 +119,16 @@ impl Ledger {
         if !is_planned {
             self.failed_until = self.failed_until.max(until);
         }
+    }
+
+    /// Notes that a disk is full or slow until a time.
+    pub(super) fn note_strain(&mut self, until: Time) {
+        self.strained_until = self.strained_until.max(until);
+    }
+
+    /// Returns the time from which all hosts and disks work.
+    pub(super) fn sound_from(&self) -> Time {
+        self.calm_from().max(self.strained_until)
     }
 
     /// True during an outage of a host.
@@ -137,6 +153,9 @@ impl Ledger {
         self.failovers.extend(store.sets().flat_map(|set| &set.failovers).map(|found| (found.id, found.clone())));
         let mut moves = store.moves().map(|(_, state)| state);
         self.is_restoring = moves.any(|state| state.restore.is_some() && state.step < MoveStep::Switched);
+        let latest = store.sets().filter_map(|set| set.volume_move.as_ref());
+        self.restores.extend(latest.filter(|state| state.restore.is_some() && state.has_switched).map(|state| state.id));
+        self.counts.restores = self.restores.len() as u64;
         let spec = store.service_by_name(DATABASE).map(|service| &service.spec);
         if !spec.is_some_and(|spec| protects(&spec.labels)) {
             self.unprotected_at = now;
@@ -339,7 +358,7 @@ impl Ledger {
     /// Lets all containers write that are not frozen.
     pub(super) fn tick(&mut self, all: &mut AllDisks, now: Time) -> Result<(), Finding> {
         let mut writes = Vec::new();
-        for (host, disk) in all.hosts.iter().enumerate().filter(|(_, disk)| !disk.is_failing) {
+        for (host, disk) in all.hosts.iter().enumerate().filter(|(_, disk)| disk.accept().is_ok()) {
             for (task, container) in disk.containers.iter().filter(|(_, container)| !container.is_frozen(now)) {
                 let names = VOLUMES.into_iter().filter(|name| container.volumes.iter().any(|used| used == name));
                 writes.extend(names.map(|name| ((host, *task), name)));

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use skep_types::moving::MoveStep;
 use skep_types::object::DaemonStop;
 use skep_types::spec::Role;
 
-use super::{Outage, Scene, Target};
+use super::{Outage, Scene, Target, VOLUMES};
 use crate::check::Invariant;
 use crate::disks::Disk;
 use crate::run::apply_event;
@@ -17,6 +18,8 @@ const REJOIN: Duration = Duration::from_secs(10);
 const SLOW_BOOT: Duration = Duration::from_secs(8);
 /// Max time until a daemon notices that its disk fails.
 const PROBE: Duration = Duration::from_secs(5);
+/// Shorter than most starts of a container.
+const GLANCE: Duration = Duration::from_millis(40);
 /// Max attempts to join, one each second. The swarm may have no leader for some minutes.
 const JOIN_ATTEMPTS: usize = 600;
 
@@ -48,6 +51,9 @@ impl Scene {
             Outage::Reboot => Some(DaemonStop::WithContainers),
             _ => None,
         };
+        if matches!(outage, Outage::FillDisk | Outage::SlowDisk) {
+            return self.strain_disk(host, outage, time);
+        }
         self.ledger().note_outage(host, (now, now.after(time)), stop.is_some());
         if outage == Outage::FailDisk {
             return self.fail_disk(host, time);
@@ -69,7 +75,7 @@ impl Scene {
         let (begin, end) = match outage {
             Outage::StopDaemon | Outage::KillDaemon => (vec![Event::Kill(host)], vec![Event::Start(host)]),
             Outage::Reboot | Outage::PowerLoss | Outage::LoseVolumes => (vec![Event::PowerOff(host)], vec![Event::Start(host)]),
-            Outage::Cut | Outage::CutExceptStandby | Outage::CutFromStandby | Outage::FailDisk => (cut(true), cut(false)),
+            _ => (cut(true), cut(false)),
         };
         if let Some(stop) = stop {
             world.check.healthy.note(&Event::Kill(host), world.hosts.len());
@@ -102,6 +108,33 @@ impl Scene {
             tokio::time::sleep(time.saturating_sub(PROBE)).await;
             set(false, false);
         });
+    }
+
+    /// Makes the disk with a host's volumes full or slow for a while. The log of its manager is on another one.
+    fn strain_disk(&self, host: usize, outage: Outage, time: Duration) {
+        let (world, now) = (self.world.clone(), self.world.now());
+        self.ledger().note_strain(now.after(time));
+        let set = move |is_on: bool| {
+            world.hosts[host].executor.with_disk(|disk| {
+                let count = if outage == Outage::FillDisk { &mut disk.fillers } else { &mut disk.loads };
+                *count = if is_on { *count + 1 } else { count.saturating_sub(1) };
+                disk.reports.send_modify(|_| {});
+            });
+        };
+        set(true);
+        tokio::spawn(async move {
+            tokio::time::sleep(time).await;
+            set(false);
+        });
+    }
+
+    /// Waits until a move has switched to a host, and then begins an outage of that host.
+    pub(super) async fn lose_at_switch(&self, host: usize, outage: Outage, time: Duration) {
+        let step = || Some(self.world.leader()?.store().latest_move(VOLUMES[0])?.1.step);
+        while step().is_some_and(|step| step < MoveStep::Switched) {
+            tokio::time::sleep(GLANCE).await;
+        }
+        self.lose(host, outage, time).await;
     }
 
     /// Kills the daemons of most managers, if possible not that of the holder.

@@ -1,12 +1,18 @@
-//! Checks that the volumes keep their standby whatever happens to their services, and that their status is not better than the truth.
+//! Checks that the volumes keep their standby and backups whatever happens to their services, and that their status is not better than
+//! the truth.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
+use skep_options::{backup, protect};
+use skep_plan::backups::sources;
 use skep_plan::standby::of_volume;
 use skep_plan::status::{VolumeStatus, status};
 use skep_state::Store;
-use skep_types::object::NodeState;
-use skep_types::{NodeId, Time};
+use skep_types::object::{NodeState, Service};
+use skep_types::volume::on_node;
+use skep_types::{NodeId, OriginId, Time};
 
 use super::ledger::Finding;
 use super::{DATABASE, VOLUMES};
@@ -28,9 +34,12 @@ pub(super) struct Promises {
     is_requested: bool,
     /// The node of the latest standby, the files that it had, and when it was last seen.
     standby: Option<(NodeId, Places, Time)>,
-    /// The last times at which the status was compared, and at which it was true.
+    /// The origin of each volume when the managers last knew a backup of it.
+    backed_up: BTreeMap<&'static str, OriginId>,
+    /// The last times at which the status was compared, at which it was true, and at which no backups were lost.
     compared_at: Time,
     true_at: Time,
+    saved_at: Time,
 }
 
 impl Promises {
@@ -43,6 +52,11 @@ impl Promises {
             return Ok(());
         }
         self.compared_at = now;
+        match VOLUMES.into_iter().find_map(|name| self.lost_backups(world, store, name)).filter(|_| is_calm) {
+            Some(text) if now.since(self.saved_at) > GRACE => return Err((Invariant::KeptProtection, text)),
+            Some(_) => {}
+            None => self.saved_at = now,
+        }
         let volumes = if is_calm { status(store, now).volumes } else { Vec::new() };
         match volumes.iter().find_map(|volume| untruth(world, store, volume)) {
             Some(text) if now.since(self.true_at) > GRACE => return Err((Invariant::TrueStatus, text)),
@@ -50,6 +64,33 @@ impl Promises {
             None => self.true_at = now,
         }
         Ok(())
+    }
+
+    /// Describes the loss of a volume's last backup, or of a schedule that the swarm or a label of one of its services requests.
+    fn lost_backups(&mut self, world: &World, store: &Store, name: &'static str) -> Option<String> {
+        let Some((record, origin)) = store.volume(name).and_then(|record| Some((record, record.claim.files.origin()?))) else {
+            self.backed_up.remove(name);
+            return None;
+        };
+        if store.recorded_backup(name).is_some() && world.disks.lock().backups.of(name).next().is_some() {
+            self.backed_up.insert(name, origin);
+        } else if self.backed_up.get(name) == Some(&origin) {
+            return Some(format!("the last backup of {name} is lost or forgotten"));
+        }
+        let is_protected = store.cluster().is_some_and(|cluster| cluster.spec.labels.contains_key(protect::TO));
+        let requests = |service: &&Arc<Service>| {
+            let mounts = || on_node(&service.spec.task.container);
+            let has_own_files = |name: &str| store.volume(name).is_some_and(|record| record.apart.contains(&service.id));
+            mounts().any(|mounted| mounted == record.claim.name)
+                && !mounts().any(has_own_files)
+                && (is_protected || service.spec.labels.contains_key(backup::BACKUP))
+        };
+        let saves = |service: &Arc<Service>| {
+            let settings = service.backup.as_ref().and(store.options(service.id).backup());
+            settings.is_some_and(|settings| sources(store, service, settings).contains_key(name))
+        };
+        let service = store.services().find(requests)?;
+        (!store.services().any(saves)).then(|| format!("{} has no scheduled backups of {name}", service.spec.name))
     }
 
     fn check_standby(&mut self, store: &Store, is_calm: bool, now: Time) -> Result<(), Finding> {

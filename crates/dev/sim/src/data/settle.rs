@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use skep_plan::backups::sources;
 use skep_plan::constraint::fits_all;
 use skep_state::Store;
 use skep_types::control::{Code, ControlError, ControlRequest};
-use skep_types::moving::MoveRequest;
+use skep_types::deploy::Deploy;
+use skep_types::moving::{MoveRequest, MoveStep, VolumeMove};
 use skep_types::object::{Node, NodeState, Service, Task, TaskState};
 use skep_types::spec::Availability;
 use skep_types::volume::on_node;
@@ -48,17 +48,19 @@ enum State {
 impl User {
     fn state_of(&self, store: &Store, service: &Service) -> State {
         let (name, now) = (&service.spec.name, self.scene.world.now());
-        if let Some((_, state)) = store.moves().find(|(_, state)| !state.step.is_final()) {
+        let tasks: Vec<&Arc<Task>> = store.tasks_of_service(service.id).filter(|task| task.is_desired()).collect();
+        let has_advice = tasks.iter().any(|task| !task.remedies().is_empty());
+        // The command has ended with the error of such a move.
+        let needs_user = |state: &VolumeMove| state.step == MoveStep::Switched && state.error.is_some() && has_advice;
+        if let Some((_, state)) = store.moves().find(|(_, state)| !state.step.is_final() && !needs_user(state)) {
             return State::Changing(format!("the move of {name} is in the step {:?}", state.step));
         }
-        let tasks: Vec<&Arc<Task>> = store.tasks_of_service(service.id).filter(|task| task.is_desired()).collect();
         let writes = |task: &Task| self.scene.ledger().written.get(&task.id).is_some_and(|time| now.since(*time) <= TICK);
         let is_well = |task: &&Arc<Task>| task.status.state == TaskState::Running && writes(task);
         if tasks.len() as u64 == service.spec.mode.replicas() && tasks.iter().all(is_well) {
             return State::Well;
         }
         let constraints = &service.spec.task.placement.constraints;
-        let has_advice = tasks.iter().any(|task| !task.remedies().is_empty());
         if !has_advice && !store.nodes().any(|node| node.accepts_tasks() && fits_all(constraints, node)) {
             return State::Impossible;
         }
@@ -76,6 +78,12 @@ impl User {
 
     fn state(&self) -> State {
         let Some(store) = self.store() else { return State::Changing("there is no leader".into()) };
+        let is_restoring = |deploy: &Arc<Deploy>| deploy.operation.is_some() && !deploy.record.state.is_final();
+        let has_work = |deploy: &Arc<Deploy>| skep_plan::deploy::restore::current(deploy).is_some();
+        let is_stopped = store.service_by_name(DATABASE).is_some_and(|service| service.spec.mode.is_stopped());
+        if store.deploys().any(|deploy| has_work(deploy) || (is_stopped && is_restoring(deploy))) {
+            return State::Changing("the stack is being restored".into());
+        }
         let services = [DATABASE, SECOND].into_iter().filter_map(|name| store.service_by_name(name));
         services
             .map(|service| self.state_of(&store, service))
@@ -85,25 +93,16 @@ impl User {
             .unwrap_or(State::Well)
     }
 
-    /// Names a service that runs without the protection of the swarm.
+    /// Names a service that runs without the standby that the swarm gives.
     fn lost_protection(&self, store: &Store) -> Option<String> {
-        let scheduled = store.services().filter(|service| service.backup.is_some());
-        let all = scheduled.filter_map(|service| Some(sources(store, service, store.options(service.id).backup()?)));
-        let saved: Vec<String> = all.flat_map(|sources| sources.into_keys()).collect();
         let services = [DATABASE, SECOND].into_iter().filter_map(|name| store.service_by_name(name));
-        services.filter(|service| self.is_protected && service.spec.mode.replicas() > 0).find_map(|service| {
-            let has_own_files = |name: &str| store.volume(name).is_none_or(|record| record.apart.contains(&service.id));
-            let names = || on_node(&service.spec.task.container);
-            if names().any(has_own_files) {
-                return None;
-            }
-            let lack = match names().find(|name| saved.iter().all(|other| other != name)) {
-                Some(name) => format!("backups of {name}"),
-                None if store.options(service.id).standby().is_none() => "standby".to_owned(),
-                None => return None,
-            };
-            Some(format!("{} has no {lack}", service.spec.name))
-        })
+        let is_exposed = |service: &&Arc<Service>| {
+            let is_recorded = |name: &str| store.volume(name).is_some_and(|record| !record.apart.contains(&service.id));
+            service.spec.mode.replicas() > 0
+                && on_node(&service.spec.task.container).all(is_recorded)
+                && store.options(service.id).standby().is_none()
+        };
+        services.filter(is_exposed).find(|_| self.is_protected).map(|service| format!("{} has no standby", service.spec.name))
     }
 
     /// Names a node of which the managers expect other volumes than it has. Their advice would name files that are gone.
@@ -168,7 +167,7 @@ impl User {
         let mut commands: Vec<String> = Vec::new();
         while world.check.violation().is_none() {
             tokio::time::sleep(TICK).await;
-            let (now, calm_from) = (world.now(), self.scene.ledger().calm_from());
+            let (now, calm_from) = (world.now(), self.scene.ledger().sound_from());
             let (is_calm, state) = (now.since(calm_from) >= RECOVERY, self.state());
             let may_act = now.since(moving.max(acted)) >= HESITATION && (is_calm || then == Then::Insist);
             let text = match state {
@@ -221,7 +220,7 @@ impl User {
 
     /// Waits for the end of all outages. The database of the stack file then has to run.
     pub(super) async fn finish(&mut self) {
-        let calm_from: Time = self.scene.ledger().calm_from();
+        let calm_from: Time = self.scene.ledger().sound_from();
         tokio::time::sleep(calm_from.after(RECOVERY).since(self.scene.world.now())).await;
         self.settle(Then::Wait).await;
         let deployed = self.deploy().await.map_err(|error| format!("the last deploy has failed: {}", error.message));

@@ -12,7 +12,7 @@ use skep_types::history::STACK_LABEL;
 use skep_types::moving::{MoveRequest, OrderState};
 use skep_types::restore::{BackupGoal, BackupRequest};
 use skep_types::spec::*;
-use skep_types::stack_plan::{StackGoal, StackService, StackSpec};
+use skep_types::stack_plan::{RestoreGoal, StackGoal, StackService, StackSpec};
 use skep_types::stored_backup::Reading;
 
 use super::ledger::protects;
@@ -218,7 +218,8 @@ impl User {
         let plan =
             tokio::time::timeout(PATIENCE, leader.plan_stack(STACK, &goal, false)).await.map_err(|_| unavailable())??;
         let order = plan.order();
-        if order.services.is_empty() && order.removals.is_empty() { Ok(()) } else { deploy(DeployRequest::Start(order)).await }
+        let is_reached = order.services.is_empty() && order.removals.is_empty() && order.operation.is_none();
+        if is_reached { Ok(()) } else { deploy(DeployRequest::Start(order)).await }
     }
 
     pub(super) async fn deploy(&self) -> Result<(), ControlError> {
@@ -322,6 +323,12 @@ impl User {
         self.accept_loss(self.call(ControlRequest::Backups(Box::new(request)))).await
     }
 
+    async fn begin_move(&self, target: Target) -> Result<(), ControlError> {
+        let (volume, node) = (VOLUMES[0].to_owned(), self.node(target));
+        let begin = MoveRequest::Begin { volume, node, from: String::new(), replace: true, repin: true };
+        self.call(ControlRequest::MoveVolume(begin)).await
+    }
+
     async fn run_job(&self) -> Result<(), ControlError> {
         if self.has(JOB) {
             return self.update(JOB, |spec| spec.task.force_update += 1).await;
@@ -375,10 +382,13 @@ impl User {
             Action::Pause(target) => self.update_node(scene.host(target), |spec| spec.availability = Availability::Pause).await,
             Action::Unconstrain => self.unconstrain().await,
             Action::RemoveNode(target) => self.remove_node(target).await,
-            Action::Move(target) => {
-                let begin =
-                    MoveRequest::Begin { volume, node: self.node(target), from: String::new(), replace: true, repin: true };
-                self.call(ControlRequest::MoveVolume(begin)).await
+            Action::Move(target) => self.begin_move(target).await,
+            Action::MoveAndLose(target, outage, seconds) => {
+                let host = scene.host(target);
+                if self.begin_move(target).await.is_ok() {
+                    scene.lose_at_switch(host, outage, Duration::from_secs(seconds)).await;
+                }
+                return;
             }
             Action::CancelMove => self.call(ControlRequest::MoveVolume(MoveRequest::Cancel { volume })).await,
             Action::Use(target) => {
@@ -403,6 +413,7 @@ impl User {
             }
             Action::SwitchSecondService => self.create(service(SECOND, &VOLUMES[1..])).await,
             Action::Restore => self.restore(volume, String::new()).await,
+            Action::RestoreStack => self.accept_loss(self.reach(StackGoal::Restored(RestoreGoal::default()))).await,
             Action::RunJob => self.run_job().await,
             Action::RemoveVolumes(target) => return self.remove_volumes(scene.host(target)),
             Action::Crash => return scene.world.hosts[scene.host(Target::Holder)].executor.exit_one(0, 1),

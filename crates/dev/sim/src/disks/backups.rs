@@ -102,7 +102,11 @@ impl AllDisks {
         if let Some(known) = self.hosts[host].memory.backups.get(&id) {
             return known.report.clone();
         }
-        let ordered = match work(self) {
+        if is_download && self.hosts[host].is_slow() {
+            return VolumeReport::default();
+        }
+        let room = if is_download { self.hosts[host].accept() } else { Ok(()) };
+        let ordered = match room.map_err(OrderState::Failed).and_then(|()| work(self)) {
             Ok(backups) => Ordered {
                 report: VolumeReport { backups: backups.iter().map(Backup::reported).collect(), ..complete() },
                 fetched: is_download.then(|| backups.into_iter().map(|backup| (backup.name, backup.volume)).collect()),

@@ -34,7 +34,11 @@ impl Disk {
             let users = self.users(std::slice::from_ref(name)).map(|(_, container)| container.name.clone()).collect();
             Some(FoundVolume { name: name.clone(), size, is_plain: true, users })
         };
-        VolumeReport { free: FREE, volumes: names.iter().filter_map(describe).collect(), ..complete() }
+        VolumeReport {
+            free: if self.is_full() { 0 } else { FREE },
+            volumes: names.iter().filter_map(describe).collect(),
+            ..complete()
+        }
     }
 
     /// Follows an order that needs no other host.
@@ -113,6 +117,10 @@ pub(super) fn send(
         }
         let files = all.hosts[host].read(names)?;
         let target = world.host_of(to).filter(|target| world.can_talk(host, *target)).ok_or("the target does not answer")?;
+        all.hosts[target].accept()?;
+        if all.hosts[host].is_slow() || all.hosts[target].is_slow() {
+            return Ok(());
+        }
         let incoming = all.hosts[target].memory.moves.incoming.get_mut(&id);
         let incoming = incoming.filter(|incoming| world.hosts[host].node() == Some(incoming.from));
         let incoming = incoming.ok_or("no manager has ordered this node to accept the volume")?;

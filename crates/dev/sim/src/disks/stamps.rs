@@ -132,6 +132,7 @@ impl Disk {
     /// Checks the claims of a task or a backup, and gives the files their stamps.
     pub(crate) fn claim(&mut self, claims: &[VolumeClaim]) -> Result<(), String> {
         for claim in self.understood(claims) {
+            self.access()?;
             let admission = self.admit(claim)?;
             let volume = self.volumes.get_mut(&claim.name).ok_or_else(|| format!("get {}: no such volume", claim.name))?;
             volume.stamp.generation = claim.generation;

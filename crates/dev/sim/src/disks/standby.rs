@@ -13,6 +13,8 @@ use crate::world::World;
 
 /// Time that must remain of a lease for the start of a container.
 pub(super) const START_MARGIN: Duration = Duration::from_secs(1);
+/// Time for a copy from or to a slow disk.
+const SLOW_COPY: Duration = Duration::from_secs(150);
 
 /// The part of a host in a standby, on its disk.
 #[derive(Debug)]
@@ -162,7 +164,7 @@ impl Disk {
                 copy,
                 unheard: keeper.lease.unheard(clock),
                 frozen: Vec::new(),
-                lacks_space: false,
+                lacks_space: self.is_full(),
                 error: keeper.error.clone(),
             }
         });
@@ -208,7 +210,8 @@ fn contact(world: &World, all: &mut AllDisks, host: usize, id: MoveId) -> Option
     let files = all.hosts[host].read(&duty.standby.volumes);
     let other = world.host_of(duty.standby.node).filter(|other| world.can_talk(host, *other))?;
     let [own, other] = all.hosts.get_disjoint_mut([host, other]).ok()?;
-    let files = files.and_then(|files| other.access().map(|()| files));
+    let files = files.and_then(|files| other.accept().map(|()| files));
+    let is_slow = own.is_slow() || other.is_slow();
     let primary = own.memory.standbys.primaries.get_mut(&id)?;
     if own.is_noticed && primary.error.is_some() && primary.lease.is_refused(clock) {
         return None;
@@ -220,7 +223,8 @@ fn contact(world: &World, all: &mut AllDisks, host: usize, id: MoveId) -> Option
     }
     let last = primary.lease.last_copy(clock);
     let is_due = now >= primary.next_copy || last.is_some() || primary.lease.needs_copy(clock);
-    if is_due && keeper.lease.step().0 != StandbyStep::Installing {
+    let is_delayed = is_slow && now < primary.next_copy.after(SLOW_COPY);
+    if is_due && !is_delayed && keeper.lease.step().0 != StandbyStep::Installing {
         primary.error = files.as_ref().err().cloned();
         other.duties.get_mut(&id)?.copy = Some((files.ok()?, now));
         keeper.lease.copied(last.and_then(|last| last.refused), released);

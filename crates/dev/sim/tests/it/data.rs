@@ -1,6 +1,14 @@
 //! A database loses no rows in generated sequences of actions and faults. `cargo xtask sim --sequences 2000` runs more of them.
 
-use skep_sim::data::{generate, run};
+use skep_sim::data::{Action, Counts, Database, Outage, Setup, Step, Target, Then, generate, run};
+
+/// Runs actions in a swarm without `skep protect`, whose database is a stack.
+fn outcome(database: Database, steps: &[(Action, Then)]) -> Counts {
+    let steps: Vec<Step> = (0..).zip(steps).map(|(number, &(action, then))| Step { number, action, then }).collect();
+    let outcome = run(2, Setup { managers: 3, hosts: 4, database }, &steps);
+    assert_eq!(outcome.violation.map(|violation| violation.to_string()), None);
+    outcome.counts
+}
 
 #[test]
 fn generated_actions_lose_no_rows() {
@@ -23,14 +31,14 @@ fn generated_actions_lose_no_rows() {
 #[test]
 fn move_and_namesake_leave_no_task_without_advice() {
     for seed in [1281, 1991] {
-        let (setup, steps) = generate(seed);
-        assert_eq!(run(seed, setup, &steps[..10]).violation.map(|violation| violation.to_string()), None, "seed {seed}");
+        let (setup, mut steps) = generate(seed);
+        steps.retain(|step| step.number < 10);
+        assert_eq!(run(seed, setup, &steps).violation.map(|violation| violation.to_string()), None, "seed {seed}");
     }
 }
 
 #[test]
 fn move_ends_although_its_target_has_lost_another_volume_of_the_task() {
-    use skep_sim::data::{Action, Database, Outage, Setup, Step, Target, Then};
     let steps = [
         (Action::Drain(Target::Holder), Then::Wait),
         (Action::RunJob, Then::Wait),
@@ -47,4 +55,49 @@ fn move_ends_although_its_target_has_lost_another_volume_of_the_task() {
         .collect();
     let outcome = run(338, Setup { managers: 1, hosts: 4, database: Database::OfEarlierRelease }, &steps);
     assert_eq!(outcome.violation.map(|violation| violation.to_string()), None);
+}
+
+/// Long enough for a broken promise to count.
+const IDLE: [(Action, Then); 3] = [(Action::Idle, Then::Wait); 3];
+
+#[test]
+fn removed_service_keeps_its_standby() {
+    outcome(Database::WithStandby, &[&IDLE[..], &[(Action::Remove, Then::Wait)], &IDLE].concat());
+}
+
+#[test]
+fn stopped_service_keeps_its_backups() {
+    outcome(Database::BackedUp, &[&IDLE[..], &[(Action::ScaleDown, Then::Wait)], &IDLE].concat());
+}
+
+#[test]
+fn copy_on_a_slow_disk_is_reported_as_late() {
+    let slow = (Action::Lose(Target::Standby, Outage::SlowDisk, 200), Then::Wait);
+    outcome(Database::WithStandby, &[&IDLE[..], &[slow], &IDLE, &IDLE].concat());
+}
+
+#[test]
+fn advice_helps_if_a_move_loses_its_target_at_the_switch() {
+    for outage in [Outage::PowerLoss, Outage::Cut, Outage::FailDisk, Outage::LoseVolumes] {
+        let seconds = if outage == Outage::LoseVolumes { 4 } else { 600 };
+        let counts = outcome(Database::WithStandby, &[(Action::MoveAndLose(Target::Standby, outage, seconds), Then::Insist)]);
+        assert!(counts.remedies > 0, "{outage:?}");
+    }
+}
+
+#[test]
+fn restore_of_a_stack_ends_without_its_holder() {
+    let loss = Action::Lose(Target::Holder, Outage::PowerLoss, 600);
+    let steps = [(Action::RestoreStack, Then::Hurry(0)), (loss, Then::Insist)];
+    let counts = outcome(Database::BackedUp, &[&IDLE[..], &steps].concat());
+    assert_eq!((counts.restores, counts.remedies), (1, 0));
+    // The database writes four rows a second, so it has run for most of the outage.
+    assert!(counts.rows > 4 * 600, "{counts:?}");
+}
+
+#[test]
+fn restore_outlasts_the_service_with_the_backups() {
+    let slow = Action::Lose(Target::Holder, Outage::SlowDisk, 20);
+    let steps = [slow, Action::Restore, Action::Remove].map(|action| (action, Then::Hurry(0)));
+    assert_eq!(outcome(Database::BackedUp, &[&IDLE[..], &steps, &IDLE].concat()).restores, 1);
 }
