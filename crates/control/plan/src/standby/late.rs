@@ -13,9 +13,9 @@ use crate::sets::{Users, sources};
 /// Time by which a copy may exceed its interval without being reported. A restart of a daemon delays it by less.
 const TOLERANCE: Duration = Duration::from_secs(15);
 
-/// True if a standby should get its copies at each interval.
+/// True if a standby should get its copies at each interval. A primary that is drained keeps sending them until a takeover begins.
 fn is_working(standby: &Standby, facts: &StandbyFacts<'_>) -> bool {
-    standby.step == StandbyStep::Current && facts.primary == PrimaryState::Ready
+    standby.step == StandbyStep::Current && matches!(facts.primary, PrimaryState::Ready | PrimaryState::Leaving)
 }
 
 /// Returns the value of [`Standby::late`]. It only doubles, because each change is written to the managers' log.
@@ -44,6 +44,7 @@ pub(super) fn needs_more_room(
 ) -> bool {
     let disk = |node| store.node(node).map(|node| node.description.disk());
     is_working(standby, facts)
+        && facts.primary == PrimaryState::Ready
         && facts.of_standby.is_some_and(|report| report.lacks_space)
         && disk(standby.node) > Some(DiskHealth::Works)
         && sources(store, set, users).first().and_then(|source| choose(store, set, source)).and_then(disk)

@@ -77,6 +77,13 @@ fn copy_on_a_slow_disk_is_reported_as_late() {
 }
 
 #[test]
+fn late_copy_of_a_drained_holder_is_reported() {
+    let slow = Action::Lose(Target::Standby, Outage::SlowDisk, 200);
+    let steps = [Action::ScaleDown, slow, Action::Drain(Target::Holder)].map(|action| (action, Then::Wait));
+    outcome(Database::WithStandby, &[&IDLE[..], &steps, &IDLE, &IDLE].concat());
+}
+
+#[test]
 fn advice_helps_if_a_move_loses_its_target_at_the_switch() {
     for outage in [Outage::PowerLoss, Outage::Cut, Outage::FailDisk, Outage::LoseVolumes] {
         let seconds = if outage == Outage::LoseVolumes { 4 } else { 600 };
