@@ -11,6 +11,7 @@ use skep_plan::standby::of_volume;
 use skep_plan::status::{VolumeStatus, status};
 use skep_state::Store;
 use skep_types::object::{NodeState, Service};
+use skep_types::standby::Standby;
 use skep_types::volume::on_node;
 use skep_types::{NodeId, OriginId, Time};
 
@@ -98,7 +99,13 @@ impl Promises {
             self.is_requested = store.options(database.id).standby().is_some();
         }
         let places = VOLUMES.map(|name| store.volume(name).map(|record| (record.holder, record.claim.generation)));
-        if let Some(standby) = of_volume(store, VOLUMES[0]) {
+        // A standby outlasts the removal or the change of its files by a moment, and is no promise for the next ones.
+        let has_database = store.service_by_name(DATABASE).is_some();
+        let copies = |standby: &&Standby| {
+            let is_there = |name: &String| store.volume(name).map_or(has_database, |record| record.holder == standby.primary);
+            standby.volumes.iter().all(is_there)
+        };
+        if let Some(standby) = of_volume(store, VOLUMES[0]).filter(copies) {
             self.standby = Some((standby.node, places, now));
         }
         // Other files need another copy, for which there may be no node.
