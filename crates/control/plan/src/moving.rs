@@ -365,6 +365,9 @@ pub fn judge(store: &Store, state: &VolumeMove, reports: &Reports, now: Time) ->
             let is_over = next.is_none_or(|task| runs(task) || (task.node.is_none() && is_split(task)) || has_lost());
             return match stall(store, state, service, age) {
                 _ if is_over => Verdict::Enter(MoveStep::Done),
+                _ if next.is_some_and(|task| task.running_since.is_some()) => {
+                    Verdict::Cancel("the task has continued with other files".to_owned())
+                }
                 error if error == state.error => Verdict::Wait,
                 Some(error) => Verdict::Repeat(error),
                 None => Verdict::Enter(MoveStep::Switched),
@@ -407,29 +410,28 @@ pub fn judge(store: &Store, state: &VolumeMove, reports: &Reports, now: Time) ->
     }
 }
 
-/// Returns the error of a move whose target was lost after the switch, with the way back to the source.
+/// Returns the error of a move whose task cannot start after the switch. If the target is lost, it names the way back to the source.
 fn stall(store: &Store, state: &VolumeMove, service: &Arc<Service>, age: Duration) -> Option<String> {
     let is_lost = |name: &String| store.volume(name).is_some_and(|record| volume::is_missing(store, record));
     let (from, to, volume) = (name(store, state.from), store.node_name(state.to), state.volumes.first()?);
+    let why = format!("skep why {} names the commands", service.spec.name);
     let (cause, caution) = match store.node(state.to) {
         None => ("was removed", "Make sure that it is off"),
         Some(node) if node.state == NodeState::Down => ("is down", "Wait for it, or make sure that it is off"),
         Some(_) if age > REPORT_DELAY && state.volumes.iter().any(is_lost) => ("has lost the files", "Check its disk"),
-        Some(_) => return None,
+        Some(_) if desired_task(store, service, state.slot)?.remedies().is_empty() => return None,
+        Some(_) => return Some(format!("{volume} has moved to {to}, but its task cannot start there: {why}")),
     };
     let users = moved_users(store, service, state.slot);
     let can_return = |node: &Arc<Node>| node.accepts_tasks() && users.iter().all(|user| user.excludes(node).is_none());
-    let command = match store.node(state.from).is_some_and(can_return) {
-        true => format!("skep volume use {volume} {from}"),
-        false => format!("skep why {} names the commands", service.spec.name),
-    };
+    let command = if store.node(state.from).is_some_and(can_return) { format!("skep volume use {volume} {from}") } else { why };
     Some(format!(
         "{volume} has moved to {to}, which {cause}. {caution}, and continue with the files that {from} had when the task stopped: \
          {command}"
     ))
 }
 
-/// True if the target of a volume's move was lost after the switch.
+/// True if the move of a volume has [stalled](stall).
 pub(crate) fn has_stalled(store: &Store, volume: &str) -> bool {
     let mut all = moves(store, |step| step == MoveStep::Switched);
     all.any(|state| state.error.is_some() && state.volumes.iter().any(|name| name == volume))

@@ -92,6 +92,16 @@ fn advice_helps_if_a_move_loses_its_target_at_the_switch() {
     }
 }
 
+/// The task has continued on a third node, and the target was paused while it was down.
+#[test]
+fn move_does_not_wait_for_a_task_that_cannot_start_on_its_target() {
+    for (seed, numbers) in [(826, &[4, 20, 30][..]), (916, &[32, 1])] {
+        let (setup, mut steps) = generate(seed);
+        steps.retain(|step| numbers.contains(&step.number));
+        assert_eq!(run(seed, setup, &steps).violation.map(|violation| violation.to_string()), None, "seed {seed}");
+    }
+}
+
 #[test]
 fn restore_of_a_stack_ends_without_its_holder() {
     let loss = Action::Lose(Target::Holder, Outage::PowerLoss, 600);
