@@ -97,7 +97,7 @@ pub(super) struct Ledger {
     displaced_at: Time,
     /// The start and the end of each host's last outages, as far as they followed each other closely.
     outages: BTreeMap<usize, (Time, Time)>,
-    /// The time until which a disk is full or slow. That excuses delays, but neither a loss nor a wrong status.
+    /// The time until which a disk is full or slow. That is a fault, but excuses neither an unreported loss nor a wrong status.
     strained_until: Time,
     /// The restores that have switched.
     restores: BTreeSet<MoveId>,
@@ -124,6 +124,8 @@ impl Ledger {
     /// Notes that a disk is full or slow until a time.
     pub(super) fn note_strain(&mut self, until: Time) {
         self.strained_until = self.strained_until.max(until);
+        // A host that shuts down does not wait for a slow copy.
+        self.failed_until = self.failed_until.max(until);
     }
 
     /// Returns the time from which all hosts and disks work.
