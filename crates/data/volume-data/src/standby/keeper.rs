@@ -322,7 +322,7 @@ impl Keeper {
         if copies.time().is_none() {
             return Err(conflict("the copy is not complete"));
         }
-        self.volumes.iter().try_for_each(|name| engine.volumes.install_standby(self.id, name, &copies.files(name)))
+        self.volumes.iter().try_for_each(|name| engine.volumes.install_from(self.id, name, &copies.files(name)))
     }
 
     /// Keeps a complete copy for a day. It may be the last one.

@@ -45,7 +45,7 @@ impl VolumeStore {
     }
 
     /// Replaces the files in the directory of a volume, and keeps the present ones. Can be repeated.
-    pub(super) fn install_in_place(&self, id: MoveId, name: &str, received: &Path, is_lasting: bool) -> io::Result<()> {
+    pub(super) fn install_in_place(&self, id: MoveId, name: &str, received: &Path) -> io::Result<()> {
         let _turn = crate::lock(&self.replacing);
         self.complete(name)?;
         if self.has_installed(id, name) {
@@ -63,9 +63,8 @@ impl VolumeStore {
         let kept = self.kept(id, name);
         self.discard(&incoming)?;
         Directory::create_of_daemon(&kept)?;
-        if is_lasting {
-            write_json(&kept.join(LASTING), &true, true)?;
-        }
+        // They may include the work of a user, such as a checkout.
+        write_json(&kept.join(LASTING), &true, true)?;
         if let (Some(DirectoryState::Intact), Ok(info)) = (self.directory_state(name), self.get(name)) {
             write_json(&kept.join(STAMP), &info.stamp, true)?;
         }

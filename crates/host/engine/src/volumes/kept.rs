@@ -160,12 +160,12 @@ impl VolumeStore {
         entries.map(|entry| entry.path()).find(|path| is_same(path) && path.join("_data").exists())
     }
 
-    /// Uses received files as the content of a volume. Its previous files are kept for a day. Can be repeated.
+    /// Uses received files as the content of a volume. Its previous files are kept. Can be repeated.
     ///
     /// # Errors
     /// When the received files are missing, or the disk reports an error.
     pub fn install(&self, id: MoveId, name: &str) -> Result<()> {
-        self.install_from(id, name, &self.received(id, name), false)
+        self.install_from(id, name, &self.received(id, name))
     }
 
     /// Like [`install`](Self::install), for the files of another node. They get an origin of their own until a task claims them. With that
@@ -185,27 +185,22 @@ impl VolumeStore {
         read_json(&self.find_kept(id, name)?.join(STAMP)).ok()
     }
 
-    /// Like [`install`](Self::install), with the copy of a standby. No user has ordered this, so the files in a user's directory stay
-    /// until one removes them.
-    ///
-    /// # Errors
-    /// Those of [`install`](Self::install), and 409 if the volume has its files elsewhere.
-    pub fn install_standby(&self, id: MoveId, name: &str, copy: &Path) -> Result<()> {
-        self.install_from(id, name, copy, true)
-    }
-
     /// Returns the directory of a user that has the files of a volume.
     pub fn directory_path(&self, name: &str) -> Option<PathBuf> {
         Some(self.directory(name)?.directory.path.into())
     }
 
-    fn install_from(&self, id: MoveId, name: &str, received: &Path, is_lasting: bool) -> Result<()> {
+    /// Like [`install`](Self::install), with the files at a path, such as the copy of a standby.
+    ///
+    /// # Errors
+    /// Those of [`install`](Self::install), and 409 if the volume has its files elsewhere.
+    pub fn install_from(&self, id: MoveId, name: &str, received: &Path) -> Result<()> {
         let (info, _) = self.create(VolumeParameters { name: name.to_owned(), ..VolumeParameters::default() })?;
         if !info.is_plain() {
             return Err(conflict(format!("this node has a volume {name} whose options place its files elsewhere: remove it")));
         }
         let installed = match self.directory(name) {
-            Some(_) => self.install_in_place(id, name, received, is_lasting),
+            Some(_) => self.install_in_place(id, name, received),
             None => self.swap_in(id, name, received),
         };
         installed.map_err(|e| internal(&format!("use the received files of volume {name}"), e))?;

@@ -62,14 +62,13 @@ impl Host {
 }
 
 #[test]
-fn files_that_a_standby_has_replaced_do_not_expire() {
-    for (host, is_standby) in Host::both().into_iter().zip([true, false]) {
-        let received = host.volumes.received(MOVE, "v");
-        if is_standby { host.volumes.install_standby(MOVE, "v", &received) } else { host.volumes.install(MOVE, "v") }.unwrap();
+fn replaced_files_of_a_user_do_not_expire() {
+    for host in Host::both() {
+        host.volumes.install(MOVE, "v").unwrap();
         let kept = host.volumes.find_kept(MOVE, "v").unwrap();
         fs::rename(&kept, kept.with_file_name(format!("v@1@{MOVE}"))).unwrap();
         host.volumes.expire();
-        assert_eq!(host.volumes.all_kept().iter().any(|kept| kept.is_lasting && kept.path.join("old").exists()), is_standby);
+        assert!(host.volumes.all_kept().iter().any(|kept| kept.is_lasting && kept.path.join("old").exists()));
     }
 }
 
