@@ -61,6 +61,9 @@ pub struct Standby {
     /// The reason why the copy is not updated, or not used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+    /// A file that a user has changed in a directory of the node with the copy. The volumes return there only after a failure.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub changed: Option<String>,
     /// An age above its interval that the copy has exceeded. It still takes over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub late: Option<Duration>,
@@ -192,6 +195,9 @@ pub struct StandbyReport {
     /// For the node with the copy: the last pass did not fit on its disk.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lacks_space: bool,
+    /// For the node with the copy: see [`Standby::changed`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub changed: Option<String>,
     /// The reason why the node cannot do its work.
     pub error: Option<String>,
 }

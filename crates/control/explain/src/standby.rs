@@ -48,7 +48,7 @@ fn describe(task: &str, slot: &SlotStatus, standby: &Standby, swarm: &Swarm<'_>)
             "    The task could not run there ({obstacle}). Remove that cause. The standby moves only if a constraint excludes \
              {node}, and another node suits the task"
         )),
-        Reason::StandbyBlocked => Some(format!("    But {}", problem.text)),
+        Reason::StandbyBlocked | Reason::DirectoryChanged => Some(format!("    But {}", problem.text)),
         _ => None,
     }));
     if slot.ends_quorum {
@@ -160,6 +160,7 @@ pub(crate) mod tests {
             step: StandbyStep::Current,
             since: Time(1),
             error: None,
+            changed: None,
             late: None,
             accepted_age: None,
             is_manual: false,

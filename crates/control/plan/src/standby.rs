@@ -76,8 +76,12 @@ pub fn is_calm(store: &Store, reports: &StandbyReports) -> bool {
     let confirms = |node: NodeId, standby: &Standby| {
         let report = reports.get(&node).and_then(|all| all.iter().find(|report| report.id == standby.id));
         store.node(node).is_some_and(|node| node.state == NodeState::Ready)
-            && report
-                .is_some_and(|report| report.version == standby.version && report.request.is_none() && report.error.is_none())
+            && report.is_some_and(|report| {
+                report.version == standby.version
+                    && report.request.is_none()
+                    && report.error.is_none()
+                    && (node != standby.node || report.changed == standby.changed)
+            })
     };
     let all = || store.standbys().map(|(_, standby)| standby);
     let is_working = |standby: &Standby| standby.step == StandbyStep::Current && standby.error.is_none();
@@ -390,6 +394,7 @@ pub(crate) fn begin(store: &Store, set: &VolumeSet, now: Time, ids: &mut dyn FnM
         step: StandbyStep::Outdated,
         since: now,
         error: None,
+        changed: None,
         late: None,
         accepted_age: None,
         is_manual: false,
@@ -513,6 +518,9 @@ pub(crate) fn advance(
         return;
     }
     let report = |node| reports.get(&node).and_then(|all| all.iter().find(|report| report.id == old.id));
+    // The report that makes a standby current must already prevent its return.
+    let changed = report(old.node).map_or(&old.changed, |report| &report.changed).as_ref().map(|path| brief(path, MAX_ERROR));
+    let old = &Standby { changed, ..old.clone() };
     let facts = StandbyFacts {
         primary: reported_state(store, old, report(old.primary), now),
         can_run: can_take_over(store, users, old),
@@ -528,7 +536,8 @@ pub(crate) fn advance(
         return;
     }
     let late = late::age(old, &facts, settings.times.interval);
-    let mut standby = Standby { error: reported_error(store, old, &facts), late, ..old.clone() };
+    let error = directory::loss(store, old, now).or_else(|| reported_error(store, old, &facts));
+    let mut standby = Standby { error, late, ..old.clone() };
     let verdict = judge_standby(old, &facts);
     let is_given_up =
         matches!(verdict, StandbyVerdict::End | StandbyVerdict::Enter(StandbyStep::Current | StandbyStep::Outdated));

@@ -29,7 +29,7 @@ pub(crate) use standbys::standby_alert;
 pub use standbys::{SlotStatus, StandbyRequest};
 
 /// Time for a new holder to report its volumes. It has confirmed the files to the move or the standby, and its last report may be older.
-const NEXT_REPORT: Duration = Duration::from_secs(10);
+pub(crate) const NEXT_REPORT: Duration = Duration::from_secs(10);
 
 /// The state of all data.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -99,7 +99,9 @@ impl ServiceStatus {
     #[must_use]
     pub fn has_failed(&self) -> bool {
         let is_open = |problem: &Problem| problem.needs_alert || problem.reason == Reason::BackupOnHolder;
-        self.problems().any(|problem| problem.reason.verdict() == Verdict::Failed && is_open(problem))
+        self.problems().any(|problem| {
+            problem.reason.verdict() == Verdict::Failed && is_open(problem) || problem.reason == Reason::DirectoryChanged
+        })
     }
 }
 

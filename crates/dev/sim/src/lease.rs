@@ -192,6 +192,7 @@ fn record(number: u128, primary: usize) -> Standby {
         step,
         since,
         error: None,
+        changed: None,
         late: None,
         accepted_age: None,
         is_manual: false,

@@ -37,7 +37,8 @@ pub struct DataProblem {
     pub object: String,
     /// `holder-away`, `files-missing`, `no-backup`, `first-backup`, `backup-failed`, `backup-unusable`, `backup-overdue`,
     /// `backup-on-holder`, `backup-unconfirmed`, `backup-warning`, `no-standby`, `standby-failed`, `standby-late`, `standby-outdated`,
-    /// `standby-closed`, `standby-unfit`, `standby-blocked`, `bind-mount`, `anonymous-volume` or `volume-per-node`.
+    /// `standby-closed`, `standby-unfit`, `standby-blocked`, `directory-changed`, `bind-mount`, `anonymous-volume` or
+    /// `volume-per-node`.
     pub reason: String,
     /// Its effect on the data.
     pub verdict: Verdict,

@@ -9,6 +9,7 @@ use skep_types::volume_record::VolumeRecord;
 use skep_types::volume_set::VolumeSet;
 use skep_types::{NodeId, Time};
 
+use crate::status::NEXT_REPORT;
 use crate::volume::{self, User, has_unrelated_files};
 
 /// Time for which a node must be ready before it replaces another standby. One that has just booted may fail again.
@@ -58,6 +59,16 @@ pub(crate) fn is_in_use(store: &Store, record: &VolumeRecord) -> bool {
     has_directory && volume::users(store, name).iter().any(runs)
 }
 
+/// Returns the error of a standby whose task writes to a directory that is no longer at its path. Only the next copy would notice that.
+pub(super) fn loss(store: &Store, standby: &Standby, now: Time) -> Option<String> {
+    let is_lost = |record: &&VolumeRecord| {
+        volume::is_missing(store, record) && is_in_use(store, record) && now.since(record.since) >= NEXT_REPORT
+    };
+    let node = store.node(standby.primary)?;
+    let path = &node.directory(&super::records(store, standby).find(is_lost)?.claim.name)?.path;
+    Some(format!("{path} on {} was moved or deleted while a task writes to it: put it back, or stop the service", node.name()))
+}
+
 /// True if a takeover by a node would have to copy files into a directory on another disk.
 pub(super) fn is_slow(node: &Node, volumes: &[String]) -> bool {
     volumes.iter().any(|name| node.directory(name).is_some_and(|directory| directory.is_on_other_disk))
@@ -67,7 +78,7 @@ pub(super) fn is_slow(node: &Node, volumes: &[String]) -> bool {
 pub(super) fn returns(store: &Store, standby: &Standby, now: Time) -> bool {
     let is_prepared = match standby.step {
         StandbyStep::Outdated => false,
-        StandbyStep::Current => standby.error.is_none(),
+        StandbyStep::Current => standby.error.is_none() && standby.changed.is_none(),
         StandbyStep::TakingOver => now.since(standby.since) < LAST_COPY,
         StandbyStep::Installing => true,
     };
@@ -79,9 +90,9 @@ pub(super) fn returns(store: &Store, standby: &Standby, now: Time) -> bool {
 pub(crate) fn expected_return(store: &Store, set: &VolumeSet, now: Time) -> Option<Standby> {
     set.policy.as_ref()?;
     let next = super::begin(store, set, now, &mut || set.id.0)?;
-    // The node of a directory reports an error if a user has changed its files.
-    let error = set.standby.as_ref().filter(|present| present.node == next.node).and_then(|present| present.error.clone());
-    Some(Standby { step: StandbyStep::Current, error, ..next }).filter(|standby| returns(store, standby, now))
+    let present = set.standby.as_ref().filter(|present| present.node == next.node).unwrap_or(&next);
+    let (error, changed) = (present.error.clone(), present.changed.clone());
+    Some(Standby { step: StandbyStep::Current, error, changed, ..next }).filter(|standby| returns(store, standby, now))
 }
 
 /// Notes that a takeover has not happened. If it was a return, there is no other one.

@@ -64,6 +64,8 @@ pub enum Reason {
     StandbyUnfit,
     /// The standby would not take over, or not for all tasks, for another reason.
     StandbyBlocked,
+    /// A user has changed the directory to which the files would return.
+    DirectoryChanged,
     /// The files are in a path of the host.
     BindMount,
     /// The files are in a volume without a name.
@@ -110,6 +112,7 @@ impl Reason {
             Self::StandbyClosed => "standby-closed",
             Self::StandbyUnfit => "standby-unfit",
             Self::StandbyBlocked => "standby-blocked",
+            Self::DirectoryChanged => "directory-changed",
             Self::BindMount => "bind-mount",
             Self::AnonymousVolume => "anonymous-volume",
             Self::VolumePerNode => "volume-per-node",

@@ -135,6 +135,14 @@ fn with_standby(store: &Store, service: &Service, standby: Standby) -> SlotStatu
     let is_asked = is_waiting || (standby.is_manual && !is_switching);
     let obstacle = is_asked.then(|| cause().or_else(|| obstacle(store, service, standby.slot, &standby))).flatten();
     let mut problems = Vec::from_iter(of_copy(store, &task, &standby));
+    problems.extend(standby.changed.as_ref().map(|path| {
+        let node = name(store, standby.node);
+        let text = format!(
+            "{path} has changed since the failover, so the volume returns to {node} only after a failure, or with skep volume move. \
+             Both put that change aside: save it first"
+        );
+        Problem::new(&task, Reason::DirectoryChanged, text).with_alert(true)
+    }));
     match &obstacle {
         _ if standby.is_manual => {}
         Some(obstacle) => problems.push(of_node(store, service, &task, &standby, obstacle)),

@@ -470,6 +470,23 @@ fn task_keeps_a_renamed_directory() {
     });
     assert_eq!(crate::standby::primary_state(&w.store, &standby, w.now), crate::standby::PrimaryState::Ready);
     assert!(missing_files(&w).unwrap().contains("was moved or replaced while a task uses it"));
+    w.pass(10);
+    w.follow(&StandbyReports::new());
+    assert!(w.standby().error.unwrap().contains("was moved or deleted while a task writes to it"));
+}
+
+#[test]
+fn changed_directory_prevents_the_return_but_not_the_failover() {
+    let mut w = Testbed::protected(3);
+    w.fail_over_from(HostDirectory { is_on_other_disk: true, ..HostDirectory::default() }, 11);
+    let Standby { id, version, node, primary, .. } = w.standby();
+    let report = StandbyReport { id, version, changed: Some("/shop/code".into()), ..StandbyReport::default() };
+    w.edit_sets(|set| set.failovers.iter_mut().for_each(|failover| failover.copy.size = Some(1)));
+    w.follow(&[(node, vec![report])].into());
+    assert_eq!((w.standby().step, w.standby().error), (StandbyStep::Current, None));
+    assert!(problem(&w.store, w.store.service(S).unwrap()).unwrap().1.contains("/shop/code has changed since the failover"));
+    w.mark(primary, NodeState::Down);
+    assert_eq!(w.standby().step, StandbyStep::TakingOver);
 }
 
 #[test]

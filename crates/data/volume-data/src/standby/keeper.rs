@@ -152,7 +152,8 @@ impl Keeper {
             unheard: state.lease.unheard(now),
             frozen: Vec::new(),
             lacks_space: state.lacks_space,
-            error: state.error.clone().or(unrelated).or_else(|| state.changed.clone()),
+            changed: state.changed.clone(),
+            error: state.error.clone().or(unrelated),
         }
     }
 
@@ -184,15 +185,8 @@ impl Keeper {
     /// Names a file that a user has changed in a directory since the failover. The return of its volume would take it away.
     fn find_change(&self) -> Option<String> {
         let after = lock(&self.state).stored.duty.left_at?.after(CLOCK_ERROR).0;
-        let engine = &self.around.engine;
-        self.volumes.iter().find_map(|name| {
-            let file = skep_archive::changed_after(&engine.volumes.directory_path(name)?, after).ok()??;
-            Some(format!(
-                "{} has changed since the failover, so the volume does not return: save that change, and run skep volume move {name} {}",
-                file.display(),
-                engine.facts().hostname
-            ))
-        })
+        let mut paths = self.volumes.iter().filter_map(|name| self.around.engine.volumes.directory_path(name));
+        paths.find_map(|path| Some(skep_archive::changed_after(&path, after).ok()??.display().to_string()))
     }
 
     /// Works on the copies, after the previous work has ended.

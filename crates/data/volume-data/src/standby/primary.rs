@@ -137,6 +137,7 @@ impl Primary {
             copy: None,
             unheard: None,
             lacks_space: false,
+            changed: None,
             frozen: if state.lease.has_expired(self.now()) { self.volumes.clone() } else { Vec::new() },
             error: state.errors.iter().flatten().next().cloned(),
         }

@@ -149,6 +149,7 @@ impl Disk {
             copy: None,
             unheard: None,
             lacks_space: false,
+            changed: None,
             frozen: if primary.lease.has_expired(clock) { self.duties[id].duty.standby.volumes.clone() } else { Vec::new() },
             error: primary.error.clone(),
         });
@@ -165,6 +166,7 @@ impl Disk {
                 unheard: keeper.lease.unheard(clock),
                 frozen: Vec::new(),
                 lacks_space: self.is_full(),
+                changed: None,
                 error: keeper.error.clone(),
             }
         });

@@ -242,6 +242,7 @@ impl Lies<'_> {
             report.standbys.push(StandbyReport {
                 unheard: None,
                 lacks_space: self.rng.chance(100),
+                changed: None,
                 frozen: store.volumes().map(|record| record.claim.name.clone()).collect(),
                 id,
                 version: self.one(&[version, version, u64::MAX]),
