@@ -214,9 +214,12 @@ pub(crate) fn left_directories(service: &Service, swarm: &Swarm<'_>) -> Vec<Stri
         swarm.nodes().find(|holder| holder.volumes.contains_key(volume)).filter(|holder| holder.directory(volume).is_none())?;
         let (home, path) = swarm.nodes().find_map(|home| Some((home, &home.directory(volume)?.path)))?;
         let node = home.name();
-        let state = format!("  {path} on {node} has older files than its volume {volume}, until that returns.");
-        let remedy =
-            (home.state == NodeState::Ready).then(|| format!("    To bring it back now: skep volume move {volume} {node}"));
+        let is_missing =
+            home.description.volumes.iter().filter_map(|all| all.by_name.get(volume)).any(|old| old.files.is_none());
+        let (state, option) = if is_missing { ("lacks the files of", " --replace") } else { ("has older files than", "") };
+        let state = format!("  {path} on {node} {state} its volume {volume}, until that returns.");
+        let remedy = (home.state == NodeState::Ready)
+            .then(|| format!("    To bring it back now: skep volume move{option} {volume} {node}"));
         Some([state].into_iter().chain(remedy))
     };
     let mounted: BTreeSet<&str> = on_node(&service.spec.task.container).collect();

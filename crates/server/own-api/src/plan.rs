@@ -177,7 +177,7 @@ impl PlanView {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ObjectChange {
-    /// `network`, `secret`, `config` or `directory`.
+    /// `network`, `secret`, `config`, `directory` or `file`.
     pub kind: String,
     /// Its name.
     pub name: String,

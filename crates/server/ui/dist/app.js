@@ -2019,7 +2019,7 @@ function step(move, node) {
 	];
 	const service = move.Service ?? "The service";
 	if (move.Step === "cancelled") return move.IsRestore ? `Nothing was restored: ${move.Error}` : `${volumes} did not move: ${move.Error}. The files stay on ${from}.`;
-	if (move.Step === "done") return move.IsRestore ? `${volumes}: restored on ${to}. Replaced files are kept for a day.` : `${volumes}: moved to ${to}. ${from} keeps its files for a day.`;
+	if (move.Step === "done") return move.IsRestore ? `${volumes}: restored on ${to}. Replaced files are kept for at least a day.` : `${volumes}: moved to ${to}. ${from} keeps its files for a day.`;
 	return ({
 		copying: `Copying ${move.Size ? `${bytes(move.Size)}${typeof move.Sent === "number" ? ` (${Math.min(100, Math.floor(move.Sent * 100 / move.Size))} %)` : ""}` : volumes} to ${to}.`,
 		preparing: move.IsRestore ? "Replacing the files." : "Copying the latest changes.",

@@ -7466,7 +7466,7 @@ function Question({ volume, chosen, listed }) {
 					"."
 				]
 			}),
-			a("p", { children: [stopped && `This restarts ${stopped} on ${chosen.Hostname}. `, "Replaced files are kept for a day."] })
+			a("p", { children: [stopped && `This restarts ${stopped} on ${chosen.Hostname}. `, "Replaced files are kept for at least a day."] })
 		]
 	});
 }

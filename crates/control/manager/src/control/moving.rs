@@ -408,8 +408,14 @@ fn check(
             && target.volume(name).and_then(|old| old.files).is_some_and(|old| old.stamp.generation > 0);
         if !replace && !returns {
             let size = other.size.map_or_else(|| "many files".to_owned(), size);
-            return Err(refused(format!("{to} has its own {name} ({size}): --replace puts it aside for a day"))
-                .because(Reason::VolumeExists));
+            let text = match target
+                .directory(name)
+                .filter(|_directory| target.volume(name).is_some_and(|old| old.files.is_none()))
+            {
+                Some(directory) => format!("{} is missing on {to}: mount its disk, or let --replace create it", directory.path),
+                None => format!("{to} has its own {name} ({size}): --replace puts it aside for a day"),
+            };
+            return Err(refused(text).because(Reason::VolumeExists));
         }
     }
     if let Some(needed) = sum.filter(|needed| *needed >= there.free) {

@@ -115,7 +115,7 @@ test("a restore sends the backup of its question, and a move replaces files only
   await sees(page, /on worker-5 gets the files of .*\(11 h ago/);
   await page.getByLabel(/^Backup/).selectOption({ index: 3 });
   await sees(page, /on worker-5 gets the files of .*\(2 days ago/);
-  await sees(page, "This restarts shop_db on worker-5. Replaced files are kept for a day.");
+  await sees(page, "This restarts shop_db on worker-5. Replaced files are kept for at least a day.");
   assert.equal(await button(page, "Restore").isDisabled(), true);
   await page.getByLabel("Type shop_pgdata to confirm").fill("shop_pgdata");
   await shot(page, "restore-phone");

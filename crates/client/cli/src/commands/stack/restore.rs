@@ -44,7 +44,7 @@ pub(super) async fn restore(app: &App, matches: &Matches) -> Result<u8, Failure>
     let plan = managed.plan(&StackBody { restore: Some(restore.clone()), ..StackBody::default() }).await?;
     plan.warnings.iter().for_each(|warning| warn(warning));
     let lines = plan.restores.iter().map(files).chain(plan.questions.iter().map(|question| format!("{question}.\n")));
-    let question = lines.collect::<String>() + stack + " is stopped meanwhile. Replaced files are kept for a day.";
+    let question = lines.collect::<String>() + stack + " is stopped meanwhile. Replaced files are kept for at least a day.";
     if matches.on("yes") {
         print(&format!("{question}\n"))?;
     }

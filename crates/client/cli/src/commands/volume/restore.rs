@@ -137,7 +137,7 @@ async fn alone(
         used.map_err(|e| Failure::new(format!("the files are restored{}, but the swarm does not use them: {e}", place.on())))?;
     }
     let on = if place.node.is_none() && !node.is_empty() { format!(" on {}", swarm.hostname()) } else { place.on() };
-    print(&format!("{volume} is restored{on}: {}. Replaced files are kept for a day.\n", unsigned_size(bytes)))?;
+    print(&format!("{volume} is restored{on}: {}. Replaced files are kept for at least a day.\n", unsigned_size(bytes)))?;
     Ok(0)
 }
 
@@ -191,7 +191,7 @@ fn question(chosen: &BackupWork) -> String {
         names if names.is_empty() => names,
         names => format!("This restarts {names} on {host}. "),
     };
-    files(chosen) + &services + "Replaced files are kept for a day."
+    files(chosen) + &services + "Replaced files are kept for at least a day."
 }
 
 /// Lets the managers choose the backups, asks the user, and follows the restore.
@@ -351,6 +351,9 @@ mod tests {
         let backups = json!([{"Volume": "pg", "Time": "2020-06-15T12:00:00Z", "Size": 2000}]);
         let asked = question(&sample(&json!({"Hostname": "node2", "Services": services, "Backups": backups})));
         assert!(asked.starts_with("pg on node2 gets the files of 2020-06-1"), "{asked}");
-        assert!(asked.ends_with(" years ago, 2kB).\nThis restarts db on node2. Replaced files are kept for a day."), "{asked}");
+        assert!(
+            asked.ends_with(" years ago, 2kB).\nThis restarts db on node2. Replaced files are kept for at least a day."),
+            "{asked}"
+        );
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use skep_explain::stack as texts;
 use skep_own_api::backups::BackupWork;
 use skep_own_api::plan::{FixedView, ObjectAction, ObjectChange, ObstacleView, PlanView, PlannedChange, PlannedService};
+use skep_types::directory::is_file_volume;
 use skep_types::file::{FileKind, StoredFile};
 use skep_types::operation::VolumeRestore;
 use skep_types::stack_plan::{FileAction, FixedSetting, PlannedDirectory, ServiceAction, ServicePlan, StackObject, StackPlan};
@@ -62,8 +63,10 @@ pub(super) fn objects(plan: &StackPlan) -> Vec<ObjectChange> {
     let new =
         |kind: &str, name: &String| ObjectChange { kind: kind.to_owned(), name: name.clone(), action: ObjectAction::Create };
     let networks = plan.networks.iter().map(|one| new("network", &one.spec.name));
-    let directories =
-        plan.directories.iter().map(|one| ObjectChange { action: ObjectAction::Adopt, ..new("directory", &one.path) });
+    let directories = plan.directories.iter().map(|one| ObjectChange {
+        action: ObjectAction::Adopt,
+        ..new(if is_file_volume(&one.volume) { "file" } else { "directory" }, &one.path)
+    });
     let files = plan.files.iter().map(|(action, stored)| {
         let action = match action {
             FileAction::Create => ObjectAction::Create,

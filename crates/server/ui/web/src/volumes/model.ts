@@ -150,7 +150,7 @@ export function step(move: Move, node: (id: string) => string): string {
   const [from, to, volumes] = [node(move.From), node(move.To), move.Volumes.join(", ")];
   const service = move.Service ?? "The service";
   if (move.Step === "cancelled") return move.IsRestore ? `Nothing was restored: ${move.Error}` : `${volumes} did not move: ${move.Error}. The files stay on ${from}.`;
-  if (move.Step === "done") return move.IsRestore ? `${volumes}: restored on ${to}. Replaced files are kept for a day.` : `${volumes}: moved to ${to}. ${from} keeps its files for a day.`;
+  if (move.Step === "done") return move.IsRestore ? `${volumes}: restored on ${to}. Replaced files are kept for at least a day.` : `${volumes}: moved to ${to}. ${from} keeps its files for a day.`;
   const amount = move.Size ? `${bytes(move.Size)}${typeof move.Sent === "number" ? ` (${Math.min(100, Math.floor((move.Sent * 100) / move.Size))} %)` : ""}` : volumes;
   const texts: Record<string, string> = {
     copying: `Copying ${amount} to ${to}.`,

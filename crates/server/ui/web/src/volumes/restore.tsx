@@ -93,7 +93,7 @@ function Question({ volume, chosen, listed }: { volume: Volume; chosen: Answer; 
     <div class="d-forecast" role="status">
       {chosen.Backups.map((b) => <p key={b.Volume}><b>{b.Volume === volume.Name ? volumeTitle(volume) : b.Volume}</b> on {chosen.Hostname} gets the files of {describe(b)}.</p>)}
       {damage && <p class="failed">This backup is damaged: {damage}.</p>}
-      <p>{stopped && `This restarts ${stopped} on ${chosen.Hostname}. `}Replaced files are kept for a day.</p>
+      <p>{stopped && `This restarts ${stopped} on ${chosen.Hostname}. `}Replaced files are kept for at least a day.</p>
     </div>
   );
 }
