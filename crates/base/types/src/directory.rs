@@ -27,6 +27,13 @@ pub fn is_file_volume(name: &str) -> bool {
     hash.is_some_and(|hash| hash.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
+/// True if a file that begins with these 16 bytes needs no others. SQLite and DuckDB keep committed rows in journals beside a mounted
+/// file, so in the container, and an empty file may become such a database.
+#[must_use]
+pub fn is_whole(start: &[u8]) -> bool {
+    !start.is_empty() && !start.starts_with(b"SQLite format 3") && start.get(8..12) != Some(b"DUCK")
+}
+
 /// True for an entry that keeps a directory in Git, or that its file system has made. With only these, it has no files.
 #[must_use]
 pub fn is_placeholder(name: &[u8]) -> bool {
@@ -82,7 +89,7 @@ pub struct HostDirectory {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Unfit {
-    /// It is neither a directory nor a regular file.
+    /// It is neither a directory nor a regular file that [has all of its data](is_whole).
     NoDirectory,
     /// It [belongs to its host](belongs_to_host), or contains the data root or the target of backups.
     OfHost,

@@ -196,7 +196,7 @@ pub fn placement(cause: &PlacementCause) -> String {
 /// Returns the reason why a path cannot be a volume.
 fn unfit(cause: Unfit) -> &'static str {
     match cause {
-        Unfit::NoDirectory => "it is neither a directory nor a regular file",
+        Unfit::NoDirectory => "it is no directory. An empty file or a database may get journals beside it: mount its directory",
         Unfit::OfHost => "it belongs to the host, or contains the files or the backups of Skep",
         Unfit::FileSystem => "it is not on a local disk with ext4, XFS, Btrfs, ZFS or the like",
         Unfit::HasMounts => "other file systems are mounted below it",

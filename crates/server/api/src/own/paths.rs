@@ -1,6 +1,6 @@
 //! `/skep/v1/paths`: whether this host has a path, so that `skep up` finds the node with the files of a bind mount.
 
-use std::io::ErrorKind;
+use std::io::{ErrorKind, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
@@ -12,7 +12,7 @@ use skep_archive::Directory;
 use skep_archive::mounts::{self, MountEntry};
 use skep_own_api::volumes::HostPath;
 use skep_types::control::Code;
-use skep_types::directory::{DirectoryId, MAX_PATH, Unfit, belongs_to_host, is_placeholder};
+use skep_types::directory::{DirectoryId, MAX_PATH, Unfit, belongs_to_host, is_placeholder, is_whole};
 use skep_types::path::is_system;
 
 use crate::ApiState;
@@ -80,6 +80,13 @@ fn fit(path: &Path, data_root: &Path) -> std::io::Result<Result<Option<Directory
         Ok(dir) if path.as_os_str().len() <= MAX_PATH => dir,
         _ => return Ok(Err(Unfit::Path)),
     };
+    if let Some(name) = path.file_name().and_then(|name| name.to_str()).filter(|_name| is_file) {
+        let mut start = Vec::new();
+        dir.open_file(name)?.take(16).read_to_end(&mut start)?;
+        if !is_whole(&start) {
+            return Ok(Err(Unfit::NoDirectory));
+        }
+    }
     let real = dir.real_path()?.join(path.strip_prefix(existing).unwrap_or(path));
     let data_root = data_root.canonicalize()?;
     // A missing one, such as /etc/pihole, would have only the files of its services.
@@ -134,10 +141,14 @@ mod tests {
     }
 
     #[test]
-    fn links_to_files_and_parts_of_the_host_are_unfit() {
+    fn databases_links_to_files_and_parts_of_the_host_are_unfit() {
         let dir = tempfile::tempdir().unwrap();
         let at = |name: &str| dir.path().join(name);
-        std::fs::create_dir(at("root")).and_then(|()| std::fs::write(at("file"), "")).unwrap();
+        std::fs::create_dir(at("root")).and_then(|()| std::fs::write(at("file"), "{}")).unwrap();
+        for start in ["", "SQLite format 3\0rows", "checksumDUCK"] {
+            std::fs::write(at("db"), start).unwrap();
+            assert_eq!(fit(&at("db"), &at("root")).unwrap(), Err(Unfit::NoDirectory), "{start}");
+        }
         std::os::unix::fs::symlink("/etc", at("link")).unwrap();
         std::os::unix::fs::symlink("file", at("to-file")).unwrap();
         assert_eq!(fit(&at("file"), &at("root")).unwrap().is_ok(), fit(&at("new"), &at("root")).unwrap().is_ok());
