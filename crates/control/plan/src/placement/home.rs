@@ -132,7 +132,14 @@ impl Destination {
         let wait = wait();
         // A node that is refused for its release seems down, but runs the earlier task. A replacement would be a second writer.
         let is_outdated = store.node(id).is_some_and(|node| node.description.is_outdated());
-        if is_bound || is_outdated || has_unrecorded_files(store, id, &cause) || (wait.is_none() && !names.is_empty()) {
+        // The move may be a user's answer to this wait, whose limit has passed already.
+        let is_moving = names.iter().any(|name| moving::in_progress(store, name).is_some());
+        if is_bound
+            || is_moving
+            || is_outdated
+            || has_unrecorded_files(store, id, &cause)
+            || (wait.is_none() && !names.is_empty())
+        {
             return forever(id, cause);
         }
         // A task that is bound to its node needs no other reason to wait.

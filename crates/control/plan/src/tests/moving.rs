@@ -91,6 +91,18 @@ impl Moving {
 }
 
 #[test]
+fn task_with_a_time_limit_waits_for_the_move_of_its_volumes() {
+    let mut m = Moving::new();
+    m.w.update(|spec| drop(spec.labels.insert(skep_options::VOLUME_WAIT.into(), "2m".into())));
+    m.w.node(m.from, |node| node.spec.availability = Availability::Drain);
+    m.w.settle();
+    m.w.pass(600);
+    assert_eq!(m.place(), 0);
+    m.reach(MoveStep::Done);
+    assert_eq!(m.place(), m.to);
+}
+
+#[test]
 fn task_follows_its_volumes() {
     let mut m = Moving::new();
     let mut places = Vec::new();
