@@ -135,8 +135,12 @@ pub(crate) fn other_files<'a>(service: &Service, tasks: impl Iterator<Item = &'a
             return None;
         }
         let node = other.name();
-        let when = if other.state == NodeState::Down { format!(", once {node} is back") } else { String::new() };
         let mut volumes = slot_volumes(service, &spec.as_ref()?.container, task.slot);
+        let when = match other.state {
+            NodeState::Down => format!(", once {node} is back"),
+            _ if !other.has_working_disks(&volumes) => format!(", once the disk of {node} works"),
+            _ => String::new(),
+        };
         let is_absent = |name: &mut String| !name.contains("{{") && other.volume(name).is_some_and(|one| one.files.is_none());
         let absent: Vec<String> = volumes.extract_if(.., is_absent).collect();
         let (own, since) = (swarm.name(task.node), clock(since, swarm.now));
@@ -306,6 +310,12 @@ mod tests {
             lines(&pg, &[down("node2")], now)[1],
             "    To go back to those, once node2 is back: skep volume use pg node2"
         );
+        let failing = node_with("node2", |node| {
+            let files = Some(VolumeFiles { stamp: Stamp::default(), installed: None });
+            let volume = NodeVolume { files, has_failed: true, ..NodeVolume::default() };
+            node.description.volumes.get_or_insert_default().by_name.insert("pg".to_owned(), volume);
+        });
+        assert!(lines(&db(&["logs", "pg"]), &[failing], now)[2].contains("there, once the disk of node2 works: skep"));
         let files = Some(VolumeFiles { stamp: Stamp { origin: Default::default(), generation: 1 }, installed: None });
         let with_pg = node_with("node2", |node| {
             let volumes = node.description.volumes.get_or_insert_default();

@@ -133,7 +133,8 @@ impl Recovery<'_> {
                 let place = found["Mountpoint"].as_str().unwrap_or_default();
                 warn(&format!(
                     "WARNING: {path} on {hostname} has other files or cannot be used, so those of {name} are in {place}. To \
-                     continue with the files of the directory instead, run skep stack rm STACK, skep volume rm {name}, and skep up"
+                     continue with the files of the directory instead, run skep stack rm --wait STACK, skep volume rm {name}, \
+                     and skep up"
                 ));
             }
         }

@@ -176,7 +176,7 @@ impl Planner<'_> {
             }
             (Some(node), _) => {
                 return Err(format!(
-                    "services use other files under the name {name} on {}. Remove them with skep stack rm STACK and skep volume rm \
+                    "services use other files under the name {name} on {}. Remove them with skep stack rm --wait STACK and skep volume rm \
                      {name}, and try again",
                     store.node_name(node)
                 ));
