@@ -79,7 +79,7 @@ pub(super) fn returns(store: &Store, standby: &Standby, now: Time) -> bool {
     let is_prepared = match standby.step {
         StandbyStep::Outdated => false,
         StandbyStep::Current => standby.error.is_none() && standby.changed.is_none(),
-        StandbyStep::TakingOver => now.since(standby.since) < LAST_COPY,
+        StandbyStep::TakingOver => now.since(standby.since) < LAST_COPY && standby.changed.is_none(),
         StandbyStep::Installing => true,
     };
     let fits = |node: &Node| node.id == standby.node && volume::tied(store, standby.volumes.iter().cloned()).fit(node);

@@ -478,14 +478,17 @@ fn task_keeps_a_renamed_directory() {
 #[test]
 fn changed_directory_prevents_the_return_but_not_the_failover() {
     let mut w = Testbed::protected(3);
-    w.fail_over_from(HostDirectory { is_on_other_disk: true, ..HostDirectory::default() }, 11);
-    let Standby { id, version, node, primary, .. } = w.standby();
-    let report = StandbyReport { id, version, changed: Some("/shop/code".into()), ..StandbyReport::default() };
-    w.edit_sets(|set| set.failovers.iter_mut().for_each(|failover| failover.copy.size = Some(1)));
-    w.follow(&[(node, vec![report])].into());
-    assert_eq!((w.standby().step, w.standby().error), (StandbyStep::Current, None));
+    let home = w.fail_over_from_directory();
+    // The change is found in the last copy of a return, and then before the next one.
+    for _ in 0..2 {
+        let Standby { id, version, .. } = w.standby();
+        let report = StandbyReport { id, version, changed: Some("/shop/code".into()), ..StandbyReport::default() };
+        w.follow(&[(home, vec![report])].into());
+        assert_eq!((w.standby().step, w.standby().error), (StandbyStep::Current, None));
+        w.edit_sets(|set| set.failovers.iter_mut().for_each(|failover| failover.stays = false));
+    }
     assert!(problem(&w.store, w.store.service(S).unwrap()).unwrap().1.contains("/shop/code has changed since the failover"));
-    w.mark(primary, NodeState::Down);
+    w.mark(w.standby().primary, NodeState::Down);
     assert_eq!(w.standby().step, StandbyStep::TakingOver);
 }
 
