@@ -114,10 +114,6 @@ fn is_complete(report: Option<&VolumeReport>) -> bool {
     report.is_some_and(|report| report.state == OrderState::Complete)
 }
 
-pub(crate) fn name(store: &Store, node: NodeId) -> String {
-    store.node(node).map_or_else(|| node.to_string(), |node| node.description.hostname.clone())
-}
-
 /// Returns the service whose task a move awaits, unless it was removed.
 #[must_use]
 pub fn service<'a>(store: &'a Store, state: &VolumeMove) -> Option<&'a Arc<Service>> {
@@ -274,7 +270,7 @@ fn stop_or_cancel(store: &Store, state: &VolumeMove) -> Verdict {
 
 /// Returns the reason why a move cannot continue.
 fn obstacle(store: &Store, state: &VolumeMove) -> Option<String> {
-    let (from, to) = (name(store, state.from), name(store, state.to));
+    let (from, to) = (store.node_name(state.from), store.node_name(state.to));
     let ties = recorded(store, state);
     let service = service(store, state);
     if let Some(service) = service {
@@ -380,8 +376,8 @@ pub fn judge(store: &Store, state: &VolumeMove, reports: &Reports, now: Time) ->
     }
     for (report, node) in [(&reports.source, state.from), (&reports.target, state.to)] {
         match report.as_ref().map(|report| &report.state) {
-            Some(OrderState::Impossible(text)) => return Verdict::Cancel(format!("{}: {text}", name(store, node))),
-            Some(OrderState::Failed(text)) => return failure(state, format!("{}: {text}", name(store, node))),
+            Some(OrderState::Impossible(text)) => return Verdict::Cancel(format!("{}: {text}", store.node_name(node))),
+            Some(OrderState::Failed(text)) => return failure(state, format!("{}: {text}", store.node_name(node))),
             _ => {}
         }
     }
@@ -402,7 +398,7 @@ pub fn judge(store: &Store, state: &VolumeMove, reports: &Reports, now: Time) ->
                 (false, _) => Verdict::Cancel(format!("the last pass took longer than {} s", MAX_LAST_PASS.as_secs())),
                 (true, false) => {
                     let cause = next.and_then(|task| task.status.err.clone()).unwrap_or_else(|| "it has no room".to_owned());
-                    Verdict::Cancel(format!("{} cannot run the task: {cause}", name(store, state.to)))
+                    Verdict::Cancel(format!("{} cannot run the task: {cause}", store.node_name(state.to)))
                 }
             }
         }
@@ -413,7 +409,7 @@ pub fn judge(store: &Store, state: &VolumeMove, reports: &Reports, now: Time) ->
 /// Returns the error of a move whose task cannot start after the switch. If the target is lost, it names the way back to the source.
 fn stall(store: &Store, state: &VolumeMove, service: &Arc<Service>, age: Duration) -> Option<String> {
     let is_lost = |name: &String| store.volume(name).is_some_and(|record| volume::is_missing(store, record));
-    let (from, to, volume) = (name(store, state.from), store.node_name(state.to), state.volumes.first()?);
+    let (from, to, volume) = (store.node_name(state.from), store.node_name(state.to), state.volumes.first()?);
     let why = format!("skep why {} names the commands", service.spec.name);
     let (cause, caution) = match store.node(state.to) {
         None => ("was removed", "Make sure that it is off"),

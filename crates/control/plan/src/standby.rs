@@ -25,7 +25,7 @@ use skep_types::{MoveId, NodeId, Time, backup};
 use skep_units::text::brief;
 
 use crate::constraint::fits_all;
-use crate::moving::{add_change, desired_task, image_order, in_progress, installed, name};
+use crate::moving::{add_change, desired_task, image_order, in_progress, installed};
 use crate::placement::{can_run, lack_of_room, lasting_refusal, unfit_user};
 use crate::protection::has_previous_manager;
 use crate::sets::{self, Source, Users, policy};
@@ -433,7 +433,7 @@ pub fn enter(standby: &mut Standby, step: StandbyStep, now: Time) {
 fn reported_error(store: &Store, standby: &Standby, facts: &StandbyFacts<'_>) -> Option<String> {
     let reports = [(standby.primary, facts.of_primary), (standby.node, facts.of_standby)];
     let error =
-        reports.iter().find_map(|(node, report)| Some(format!("{}: {}", name(store, *node), (*report)?.error.as_ref()?)));
+        reports.iter().find_map(|(node, report)| Some(format!("{}: {}", store.node_name(*node), (*report)?.error.as_ref()?)));
     match error {
         Some(error) => Some(brief(&error, MAX_ERROR)),
         None if facts.of_primary.is_none() || facts.of_standby.is_none() => standby.error.clone(),
@@ -547,7 +547,7 @@ pub(crate) fn advance(
     match verdict {
         StandbyVerdict::Stay => {}
         StandbyVerdict::AwaitsBoot => {
-            let primary = name(store, old.primary);
+            let primary = store.node_name(old.primary);
             standby.error = Some(format!("it has just started, and waits {} for {primary}", span(step::COMMON_START)));
         }
         StandbyVerdict::TooOld => {

@@ -18,7 +18,7 @@ use skep_types::stamp::ClaimedFiles;
 use skep_types::volume_record::VolumeRecord;
 use skep_types::{MoveId, NodeId, ServiceId, Time};
 
-use super::{MAX_CONFIRMATION, Reports, Verdict, failure, is_complete, name, recorded, service, uses};
+use super::{MAX_CONFIRMATION, Reports, Verdict, failure, is_complete, recorded, service, uses};
 use crate::constraint::{fits_all, repinned};
 use crate::placement::{lack_of_room, unfit_user};
 use crate::volume::{Ties, User, is_held};
@@ -92,7 +92,7 @@ fn is_lost(store: &Store, node: NodeId) -> bool {
 /// files during its maintenance.
 #[must_use]
 pub fn unsuitable(store: &Store, ties: &Ties, (from, to): (NodeId, NodeId), repin: bool) -> Option<String> {
-    let host = name(store, to);
+    let host = store.node_name(to);
     let Some(target) = store.node(to).filter(|_| !is_lost(store, to)) else { return Some(format!("{host} is down")) };
     if from == to {
         return None;
@@ -149,7 +149,7 @@ pub fn left_behind(store: &Store, ties: &Ties, (from, to): (NodeId, NodeId)) -> 
         return None;
     }
     let volume = ties.held_by(store, from).into_iter().find(|volume| crate::backups::is_left_out(store, volume))?;
-    let host = name(store, from);
+    let host = store.node_name(from);
     Some(format!("{volume} has no backups, and would stay on {host}: restore without --node, and then use skep volume move"))
 }
 
@@ -187,7 +187,7 @@ pub(super) fn judge(store: &Store, state: &VolumeMove, reports: &Reports, now: T
     if let Some(reason) = obstacle(store, state) {
         return Verdict::Cancel(reason);
     }
-    let host = name(store, state.to);
+    let host = store.node_name(state.to);
     for report in [&reports.source, &reports.target].into_iter().flatten() {
         match &report.state {
             OrderState::Impossible(text) => return Verdict::Cancel(format!("{host}: {text}")),

@@ -10,7 +10,7 @@ use skep_types::standby::{Standby, StandbyStep};
 use skep_types::{NodeId, Time};
 
 use super::{Problem, Reason};
-use crate::moving::{desired_task, name};
+use crate::moving::desired_task;
 use crate::placement::{lack_of_room, lasting_refusal};
 use crate::sets::Users;
 use crate::standby::{ends_quorum, is_moving, manual_cause, may_keep, needs_node, obstacle};
@@ -136,7 +136,7 @@ fn with_standby(store: &Store, service: &Service, standby: Standby) -> SlotStatu
     let obstacle = is_asked.then(|| cause().or_else(|| obstacle(store, service, standby.slot, &standby))).flatten();
     let mut problems = Vec::from_iter(of_copy(store, &task, &standby));
     problems.extend(standby.changed.as_ref().map(|path| {
-        let node = name(store, standby.node);
+        let node = store.node_name(standby.node);
         let text = format!(
             "{path} has changed since the failover, so the volume returns to {node} only after a failure, or with skep volume move. \
              Both put that change aside: save it first"
@@ -165,7 +165,7 @@ pub(super) fn of_unused(store: &Store, volume: &str) -> Option<SlotStatus> {
 }
 
 fn of_copy(store: &Store, task: &str, standby: &Standby) -> Option<Problem> {
-    let node = name(store, standby.node);
+    let node = store.node_name(standby.node);
     let (reason, text) = match (&standby.error, standby.late) {
         (Some(error), _) => (Reason::StandbyFailed, format!("the standby on {node} is not up to date: {error}")),
         (None, Some(age)) => (Reason::StandbyLate, format!("the copy on {node} is late: it is over {} old", span(age))),
@@ -180,7 +180,7 @@ fn of_copy(store: &Store, task: &str, standby: &Standby) -> Option<Problem> {
 
 /// Describes the obstacle of a standby. A node that is down has its own alert, and one that a user has closed needs none.
 fn of_node(store: &Store, service: &Service, task: &str, standby: &Standby, obstacle: &str) -> Problem {
-    let node = name(store, standby.node);
+    let node = store.node_name(standby.node);
     if let Some(host) = store.node(standby.node).filter(|host| host.state != NodeState::Down) {
         if host.spec.availability != Availability::Active {
             let state = if host.spec.availability == Availability::Drain { "drained" } else { "paused" };
