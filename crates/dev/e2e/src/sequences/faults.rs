@@ -207,6 +207,8 @@ impl Sequence {
         )?;
         HOSTS.into_iter().filter(|host| *host != first).try_for_each(|host| self.join(host, first))?;
         self.swarm.await_all(first)?;
+        // A directory may have returned to its node since the last check.
+        self.check_rows()?;
         // The manual's last step, which must lose no row. If it is refused, the task waits, and the advice of `skep why` is followed.
         let _ = self.swarm.run(&format!("volume use {} {}", self.volumes[0], self.journal.node()));
         Ok(Outcome::Done)
