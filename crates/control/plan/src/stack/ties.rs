@@ -29,7 +29,8 @@ use crate::constraint::admits;
 /// Adds the volumes and constraints to the services, and their causes to the plan. The first `selected` services are deployed.
 pub(super) fn plan(store: &Store, facts: &FileFacts, services: &mut [StackService], selected: usize, plan: &mut StackPlan) {
     let volumes = &bound::names(store, facts, services);
-    let mut finder = NodeFinder { store, facts, volumes, selected, plan };
+    let preferred = services.iter().any(|service| host::uses_engine(&service.spec)).then_some(facts.manager);
+    let mut finder = NodeFinder { store, facts, volumes, selected, preferred, plan };
     finder.use_existing(services);
     finder.forward_loopback(services);
     finder.copy_files(services);
@@ -85,6 +86,8 @@ struct NodeFinder<'a> {
     volumes: &'a BTreeMap<String, String>,
     /// Number of the services that are deployed. The others follow them.
     selected: usize,
+    /// The node for new files. A user of the engine's socket stays on managers, and others may share its volumes.
+    preferred: Option<NodeId>,
     plan: &'a mut StackPlan,
 }
 
@@ -218,7 +221,7 @@ impl<'a> NodeFinder<'a> {
     /// Returns a node for services without files: the one that the user has seen, or else the one with the fewest tasks.
     fn choose(&self, members: &[&StackService]) -> Option<NodeId> {
         let shown = members.iter().filter_map(|service| service.shown_node);
-        shown.chain(self.store.ranked().map(|(_, node)| node)).find(|node| self.fits(members, *node))
+        shown.chain(self.preferred).chain(self.store.ranked().map(|(_, node)| node)).find(|node| self.fits(members, *node))
     }
 
     fn hostname(&self, id: NodeId) -> String {

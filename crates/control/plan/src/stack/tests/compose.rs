@@ -284,6 +284,15 @@ fn user_of_the_engine_socket_stays_on_managers_and_ties_no_service() {
 }
 
 #[test]
+fn new_path_is_on_the_manager_if_the_stack_uses_the_engine_socket() {
+    let mut proxy = service("proxy", &["/run/docker.sock"]);
+    proxy.paths.clear();
+    let mut files = goal(vec![service("a", &["/srv"]), proxy], &[("/srv", [0; 3])]);
+    files.facts.as_mut().unwrap().manager = NodeId(2);
+    assert_eq!(ties(&deploy(&swarm(), files)), [Some(2), None]);
+}
+
+#[test]
 fn replicas_that_share_a_volume_must_fit_on_one_node() {
     for (max_replicas, fits) in [(0, true), (2, false), (3, true)] {
         let mut web = service("web", &["uploads"]);

@@ -41,6 +41,10 @@ fn bound_paths(spec: &ServiceSpec) -> impl Iterator<Item = &Path> {
     spec.task.container.mounts.iter().filter(|mount| mount.kind == MountKind::Bind).map(|mount| Path::new(&mount.source))
 }
 
+pub(super) fn uses_engine(spec: &ServiceSpec) -> bool {
+    bound_paths(spec).any(is_engine_socket)
+}
+
 /// True if the files have settings that only make sense with several nodes.
 fn is_for_swarm(spec: &ServiceSpec) -> bool {
     spec.mode.is_global()
@@ -114,7 +118,7 @@ impl NodeFinder<'_> {
             let old = self.store.service_by_name(&service.spec.name);
             old.is_some_and(|old| old.spec.task.placement.constraints == [ON_MANAGERS])
         };
-        let users = services.iter().filter(|service| bound_paths(&service.spec).any(is_engine_socket)).filter(is_free);
+        let users = services.iter().filter(|service| uses_engine(&service.spec)).filter(is_free);
         let names: Vec<String> = users
             .filter(|service| had_constraint(service) || belongs(service))
             .map(|service| service.spec.name.clone())
