@@ -218,7 +218,7 @@ impl<'a> NodeFinder<'a> {
         node.is_some_and(|node| members.iter().all(|service| admits(&service.spec.task, node)))
     }
 
-    /// Returns a node for services without files: the one that the user has seen, or else the one with the fewest tasks.
+    /// Returns a node for services without files: the one that the user has seen, the preferred one, or else the one with the fewest tasks.
     fn choose(&self, members: &[&StackService]) -> Option<NodeId> {
         let shown = members.iter().filter_map(|service| service.shown_node);
         shown.chain(self.preferred).chain(self.store.ranked().map(|(_, node)| node)).find(|node| self.fits(members, *node))

@@ -70,8 +70,9 @@ pub(super) fn advice(why: &str) -> Vec<&str> {
 
 /// Returns the advice for a task that waits. Other advice concerns backups, for example.
 fn advice_for_waiting(why: &str) -> Vec<String> {
-    let helps_to_start =
-        |command: &&str| !["skep.backup", "volume backup", "protect --to"].iter().any(|text| command.contains(text));
+    let helps_to_start = |command: &&str| {
+        !command.contains("skep.backup") && !command.starts_with("volume backup") && !command.starts_with("protect --to")
+    };
     advice(why).into_iter().filter(helps_to_start).map(str::to_owned).collect()
 }
 
