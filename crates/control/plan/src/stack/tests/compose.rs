@@ -280,7 +280,11 @@ fn user_of_the_engine_socket_stays_on_managers_and_ties_no_service() {
     assert_eq!(ties(&deploy(&store, goal(services("/run/php.sock"), &[]))), [Some(1); 2]);
     let mut on_workers = services("/run/docker.sock");
     on_workers[0].spec.task.placement.constraints = vec!["node.role==worker".to_owned()];
-    assert_eq!(constraints(&deploy(&store, goal(on_workers, &[]))), ["node.role==worker", ""]);
+    assert_eq!(constraints(&deploy(&store, goal(on_workers.clone(), &[]))), ["node.role==worker", ""]);
+    // The sidecar shares no volume with the service on the workers, but must still run beside it.
+    on_workers[0].spec.task.container.mounts[0].source = "media".to_owned();
+    on_workers.push(service("web", &["media", "pg"]));
+    assert_eq!(constraints(&deploy(&store, goal(on_workers, &[]))), ["node.role==worker", "", ""]);
 }
 
 #[test]

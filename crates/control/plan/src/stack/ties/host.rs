@@ -13,7 +13,7 @@ use skep_types::spec::{MountKind, PortConfig, Role, ServiceSpec};
 use skep_types::stack_plan::{Notice, PlacementCause, StackService};
 
 use super::loopback::is_local;
-use super::users::local_volumes;
+use super::users::{companions, local_volumes};
 use super::{NodeFinder, add_tie, keys};
 use crate::constraint::admits;
 use crate::stack::defaults::uses_host_network;
@@ -103,13 +103,11 @@ impl NodeFinder<'_> {
     pub(super) fn prefer_managers(&mut self, services: &mut [StackService]) {
         let is_worker = |node: NodeId| self.store.node(node).is_some_and(|node| node.role != Role::Manager);
         let belongs = |service: &StackService| {
-            let spec = &service.spec;
-            let volumes: Vec<&str> = local_volumes(spec).collect();
-            let shares = |other: &&StackService| local_volumes(&other.spec).any(|name| volumes.contains(&name));
-            let running = self.store.service_by_name(&spec.name).map(|old| self.running_on(old)).unwrap_or_default();
-            let mut nodes = volumes.iter().flat_map(|name| self.volume_nodes(name)).chain(running);
-            let has_manager = |users: &[&StackService]| self.store.managers().any(|node| self.fits(users, node.id));
-            !nodes.any(is_worker) && has_manager(&services.iter().filter(shares).collect::<Vec<_>>())
+            let all = companions(services, service);
+            let running = self.store.service_by_name(&service.spec.name).map(|old| self.running_on(old)).unwrap_or_default();
+            let volumes = all.iter().flat_map(|one| local_volumes(&one.spec));
+            let mut nodes = volumes.flat_map(|name| self.volume_nodes(name)).chain(running);
+            !nodes.any(is_worker) && self.store.managers().any(|node| self.fits(&all, node.id))
         };
         let is_free = |service: &&StackService| {
             !has_constraints(service) && !is_for_swarm(&service.spec) && !service.spec.labels.contains_key(GROUP)

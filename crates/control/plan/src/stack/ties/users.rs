@@ -54,6 +54,20 @@ pub(super) fn shares_volume(spec: &ServiceSpec) -> bool {
     has_many_tasks(spec) && is_permitted && local_volumes(spec).next().is_some()
 }
 
+/// Returns a service with those that must run on its node, because a chain of shared volumes or groups leads to them.
+pub(super) fn companions<'a>(services: &'a [StackService], first: &'a StackService) -> Vec<&'a StackService> {
+    let group = |spec: &'a ServiceSpec| main_service(spec).unwrap_or(&spec.name);
+    let mut others: Vec<_> = services.iter().filter(|other| other.spec.name != first.spec.name).collect();
+    let mut found = vec![first];
+    let mut next = 0;
+    while let Some(StackService { spec, .. }) = found.get(next).copied() {
+        let shares = |other: &ServiceSpec| local_volumes(other).any(|name| local_volumes(spec).any(|own| own == name));
+        found.extend(others.extract_if(.., |other| shares(&other.spec) || group(&other.spec) == group(spec)));
+        next += 1;
+    }
+    found
+}
+
 /// Returns the position of the service that chooses the node for this one: the main service of its group, or itself.
 fn main_of(services: &[StackService], position: usize) -> usize {
     let main = main_service(&services[position].spec);
