@@ -444,6 +444,7 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
     let with_host = is_host_shutting_down().await;
     let outcome = if with_containers || with_host { "and the containers" } else { "while containers keep running" };
     tracing::info!("received {name}: stopping the daemon {outcome}");
+    moves.standbys.withdraw().await;
     if with_containers || with_host {
         cluster.withdraw().await;
         cluster.node.announce_stop(DaemonStop::WithContainers).await;
@@ -461,6 +462,7 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
         let stop = async {
             engine.shut_down(live.get().shutdown_timeout).await;
             moves.standbys.hand_over(false).await;
+            engine.unmount_all().await;
         };
         tokio::select! {
             () = stop => {}

@@ -16,6 +16,7 @@ pub(crate) fn main(is_static: bool, args: &[String]) -> ExitCode {
         Some("container-files") => return ExitCode::from(u8::from(skep_linux::reach::main() != 0)),
         Some("leftovers") => return ExitCode::from(u8::from(skep_linux::leftovers::main(&args[2..]) != 0)),
         Some("entry") if args.get(2).is_some_and(|word| word == "run") => return daemon::run_entry(&args[3..]),
+        Some(skep_journal::control::COMMAND) => return skep_volume_fs::main(&args[2..], skep_wire::dial_journal),
         Some("playground-host") => return commands::enter_host(&args[2..]),
         _ => {}
     }

@@ -236,6 +236,7 @@ pub(crate) fn check_values(labels: &Labels) -> Result<(), String> {
         VOLUME_BEFORE => (!v.trim().is_empty()).then_some(()).ok_or("a command such as psql -c CHECKPOINT"),
         VOLUME_SHARED => matches!(v, "true" | "false").then_some(()).ok_or("true or false"),
         GROUP => (!v.trim().is_empty()).then_some(()).ok_or("the name of a service"),
+        standby::SYNC => matches!(v.trim(), "on" | "off").then_some(()).ok_or("on or off"),
         standby::COPIES => matches!(v.trim(), "1" | "2").then_some(()).ok_or("2 for a standby, or 1"),
         USERNS => (v == "host" || userns::size(v).is_some()).then_some(()).ok_or(userns::MODES),
         STOP_LAST => (v == "busy").then_some(()).ok_or("busy"),
@@ -370,7 +371,7 @@ mod tests {
             ("skep.restart", "supported is skep.restart.backoff"),
             (
                 "skep.volume",
-                "supported are skep.volume.before, skep.volume.copies, skep.volume.freeze, skep.volume.interval, skep.volume.max-age, skep.volume.shared, skep.volume.wait",
+                "supported are skep.volume.before, skep.volume.copies, skep.volume.freeze, skep.volume.interval, skep.volume.max-age, skep.volume.shared, skep.volume.sync, skep.volume.wait",
             ),
         ] {
             let refused = check_service(&one(unknown, "1")).expect_err(unknown);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use skep_types::object::Service;
 use skep_types::spec::{Labels, MountKind, ServiceMode, ServiceSpec};
-use skep_types::standby::{CopyTimes, StandbySettings};
+use skep_types::standby::{CopyMode, CopyTimes, StandbySettings};
 use skep_types::volume::on_node;
 use skep_types::volume_record::slot_name;
 use skep_units::duration;
@@ -27,12 +27,16 @@ const MAX_FREEZE: Duration = Duration::from_secs(30);
 
 /// Service option: number of nodes with the files of a task's volumes. `2` keeps a standby.
 pub const COPIES: &str = "skep.volume.copies";
-/// Service option: age that the copy on the standby should not exceed.
+/// Service option: with `off`, the volumes have periodic copies instead of a journal.
+pub const SYNC: &str = "skep.volume.sync";
+/// Service option: age that a periodic copy should not exceed.
 pub const INTERVAL: &str = "skep.volume.interval";
 /// Service option: max time for which containers are frozen for a copy.
 pub const FREEZE: &str = "skep.volume.freeze";
 /// Service option: max age of a copy with which a standby takes over automatically.
 pub const MAX_AGE: &str = "skep.volume.max-age";
+/// The options that need a standby.
+pub const SETTINGS: [&str; 4] = [SYNC, INTERVAL, FREEZE, MAX_AGE];
 
 /// True if the tasks of a service with these labels have standbys.
 #[must_use]
@@ -100,7 +104,7 @@ fn check_volumes(spec: &ServiceSpec) -> Result<(), String> {
 /// Returns a text that names the wrong label and the correct setting.
 pub(crate) fn read(spec: &ServiceSpec) -> Result<Option<StandbySettings>, String> {
     if !is_requested(&spec.labels) {
-        return match [INTERVAL, FREEZE, MAX_AGE].into_iter().find(|label| spec.labels.contains_key(*label)) {
+        return match SETTINGS.into_iter().find(|label| spec.labels.contains_key(*label)) {
             // With `1`, a user has switched the standbys off, and may switch them on again.
             Some(label) if !spec.labels.contains_key(COPIES) => Err(format!("label {label} has no effect without {COPIES}=2")),
             _ => Ok(None),
@@ -127,7 +131,12 @@ pub(crate) fn read(spec: &ServiceSpec) -> Result<Option<StandbySettings>, String
     if max_age <= interval {
         return wrong(MAX_AGE, &format!("longer than {INTERVAL}, which is {}", span(interval)));
     }
-    Ok(Some(StandbySettings { times: CopyTimes { interval, freeze, can_grow: get(FREEZE).is_none() }, max_age }))
+    let mode = match spec.labels.get(SYNC).map(|value| value.trim()) {
+        Some("off") => CopyMode::Periodic,
+        _ if spec.labels.contains_key(INTERVAL) => CopyMode::PreferJournal,
+        _ => CopyMode::Journal,
+    };
+    Ok(Some(StandbySettings { times: CopyTimes { interval, freeze, can_grow: get(FREEZE).is_none() }, max_age, mode }))
 }
 
 /// Formats a duration in whole seconds, as in a label.

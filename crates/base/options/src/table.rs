@@ -95,8 +95,9 @@ pub const LABELS: &[Label] = &[
     label("skep.volume.before", Form::Text, "", "command that runs in the container before its volumes [move](volumes.md#moves)"),
     label("skep.volume.copies", Form::Word, "`1`", "with `2`, a second node keeps a [standby](volumes.md#standbys) of the volumes"),
     label("skep.volume.freeze", Form::Duration, "`500ms`; up to `4s` if copies need it", "max time for which the container is frozen for a copy"),
-    label("skep.volume.interval", Form::Duration, "`1m`", "age that the copy on the standby should not exceed"),
-    label("skep.volume.max-age", Form::Duration, "`5m`, or two intervals", "an older copy is used only on request"),
+    label("skep.volume.interval", Form::Duration, "`1m`", "age that a periodic copy should not exceed. Setting it accepts that loss in a failover"),
+    label("skep.volume.max-age", Form::Duration, "`5m`, or two intervals", "an older periodic copy is used only on request"),
     label("skep.volume.shared", Form::TrueOrFalse, "`false`", "all replicas use the same files of their volumes, so they run on one node and move together"),
+    label("skep.volume.sync", Form::Word, "`on`", "with `off`, commits do not wait for the standby, which gets periodic copies"),
     label("skep.volume.wait", Form::Duration, "`forever`; `2m` if each replica has its own files under one name", "how long a task waits for the node [with its volumes](volumes.md); also `0` or `forever`"),
 ];

@@ -411,6 +411,9 @@ pub struct Assignment {
     /// The service has a host name or sleeps without clients, so its program is known to be a server.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_server: bool,
+    /// The volumes of the task should have a journal.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_journal: bool,
 }
 
 /// An overlay network of a task.

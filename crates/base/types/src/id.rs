@@ -209,6 +209,11 @@ id! {
     MoveId
 }
 id! {
+    /// Id of a [journal](crate::journal). Each resync of a standby begins another one.
+    #[derive(PartialOrd, Ord)]
+    JournalId
+}
+id! {
     /// Id of a [set of volumes](crate::volume_set).
     #[derive(PartialOrd, Ord)]
     SetId

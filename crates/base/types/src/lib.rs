@@ -39,6 +39,7 @@ pub mod hosts;
 pub mod htpasswd;
 pub mod id;
 pub mod image;
+pub mod journal;
 pub mod limits;
 pub mod list;
 pub mod load;
@@ -99,7 +100,7 @@ pub mod volume_set;
 pub mod watch;
 pub mod wireguard;
 
-pub use id::{ClusterId, FileId, MoveId, NetworkId, NodeId, OriginId, ServiceId, SetId, StreamId, TaskId};
+pub use id::{ClusterId, FileId, JournalId, MoveId, NetworkId, NodeId, OriginId, ServiceId, SetId, StreamId, TaskId};
 pub use net::{IpNet, Ipv4Net, Ipv6Net};
 pub use secret::Secret;
 pub use skep_units::hostport;

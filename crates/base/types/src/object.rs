@@ -283,7 +283,7 @@ pub enum DaemonStop {
 /// field makes the object unreadable for them, and some new fields change behaviour that they would silently get wrong.
 /// Such objects are therefore written only if every node reports a sufficient format in [`NodeDescription::form`].
 /// [`crate::migrations::RELEASES`] lists the released formats.
-pub const OBJECT_FORMAT: u32 = 21;
+pub const OBJECT_FORMAT: u32 = 22;
 
 /// Availability of a node as the managers see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]

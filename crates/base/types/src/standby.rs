@@ -1,11 +1,13 @@
 //! Standbys: copies of a task's volumes on a second node, which takes over when the first one fails. The state in the tables, and
 //! the managers' orders.
 
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::journal::PeriodicCause;
 use crate::moving::ImageOrder;
 use crate::{MoveId, NodeId, Time};
 
@@ -76,6 +78,52 @@ pub struct Standby {
     /// All tasks had ended before the step began. If it is current, the copy has their last changes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_idle: bool,
+    /// The volumes whose sync calls wait for the node with the copy. Empty while the standby is outdated.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub synchronous: Vec<String>,
+    /// The volumes that should have a journal, and cannot.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub periodic: BTreeMap<String, PeriodicCause>,
+    /// A periodic copy has differed from the one before it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_changes: bool,
+}
+
+impl Standby {
+    /// Returns a standby without a copy.
+    #[must_use]
+    pub fn new(id: MoveId, volumes: Vec<String>, primary: NodeId, node: NodeId, since: Time) -> Self {
+        Self {
+            id,
+            slot: 1,
+            volumes,
+            primary,
+            node,
+            version: 1,
+            step: StandbyStep::Outdated,
+            since,
+            error: None,
+            changed: None,
+            late: None,
+            accepted_age: None,
+            is_manual: false,
+            is_idle: false,
+            synchronous: Vec::new(),
+            periodic: BTreeMap::new(),
+            has_changes: false,
+        }
+    }
+
+    /// True if the copy has every write whose sync call has returned.
+    #[must_use]
+    pub fn is_in_sync(&self) -> bool {
+        !self.synchronous.is_empty() && self.volumes.iter().all(|name| self.synchronous.contains(name))
+    }
+
+    /// Returns the volumes in which a takeover from a lost primary could lose commits, although they should have a journal.
+    pub fn at_risk(&self) -> impl Iterator<Item = (&String, &PeriodicCause)> {
+        self.periodic.iter().filter(|(_, cause)| self.has_changes || !cause.is_static())
+    }
 }
 
 /// A standby that has taken over.
@@ -96,6 +144,26 @@ pub struct Failover {
     /// The files have failed to return to their directory since. Another attempt would interrupt the task again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stays: bool,
+    /// The volumes that have kept every write whose sync call had returned.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub synchronous: Vec<String>,
+    /// The other volumes, if there are some of both kinds.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub periodic: Vec<String>,
+}
+
+impl Failover {
+    /// Returns the max time whose commits are missing.
+    #[must_use]
+    pub fn lost(&self) -> Duration {
+        if !self.synchronous.is_empty() && self.periodic.is_empty() { Duration::ZERO } else { self.copy.missing }
+    }
+
+    /// True if it may have lost more than a power cut of a single server would.
+    #[must_use]
+    pub fn may_have_lost(&self) -> bool {
+        !self.lost().is_zero()
+    }
 }
 
 /// Age and size of a complete copy.
@@ -129,6 +197,21 @@ pub struct StandbySettings {
     pub times: CopyTimes,
     /// Max age of a copy with which a standby takes over automatically.
     pub max_age: Duration,
+    /// The kind of the copies.
+    #[serde(default)]
+    pub mode: CopyMode,
+}
+
+/// The kind of copies that a service requests. Later ones promise more.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum CopyMode {
+    /// Only periodic copies.
+    Periodic,
+    /// Journals. A user accepts what the volumes that cannot have one lose in a failover.
+    PreferJournal,
+    /// Journals. A standby that could lack commits takes over only on request.
+    #[default]
+    Journal,
 }
 
 /// The part of one node in a standby.
@@ -147,6 +230,9 @@ pub struct StandbyDuty {
     /// Time at which the volumes have left this node, if they are to return to their directories on it.
     #[serde(default)]
     pub left_at: Option<Time>,
+    /// Set if mounted volumes get a journal. The journals of one group share a connection, which keeps the order of their changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub journal_group: Option<String>,
 }
 
 /// The leader's orders for a node. A standby that is missing here does not end: the order may come from a former leader.
@@ -198,6 +284,15 @@ pub struct StandbyReport {
     /// For the node with the copy: see [`Standby::changed`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changed: Option<String>,
+    /// For the primary: the volumes whose sync calls wait if the standby is current.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub synchronous: Vec<String>,
+    /// For the primary: see [`Standby::periodic`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub periodic: BTreeMap<String, PeriodicCause>,
+    /// For the node with the copy: see [`Standby::has_changes`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_changes: bool,
     /// The reason why the node cannot do its work.
     pub error: Option<String>,
 }

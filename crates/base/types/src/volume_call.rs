@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::MoveId;
 use crate::file::Bytes;
+use crate::journal::JournalMark;
 use crate::standby::LeaseAnswer;
+use crate::{JournalId, MoveId};
 
 /// Max size of a piece in bytes. Messages between nodes have at most 4 MiB.
 pub const MAX_PIECE: usize = 1 << 20;
@@ -39,17 +40,25 @@ pub enum VolumeRequest {
         /// Position of the piece in bytes.
         offset: u64,
     },
+    /// Store the records of a new journal when they arrive. They count after a commit that names it.
+    OpenJournal(JournalId),
+    /// Add some of the names that the files have at the start of the new journal.
+    JournalNames(JournalId, Bytes),
     /// Use the passes since the last commit. Together, they give the files of a single moment.
     Commit {
         /// Time since this moment.
         age: Duration,
-        /// Digests of the volumes, in the order of [`crate::standby::Standby::volumes`].
+        /// Digests of the volumes, in the order of [`crate::standby::Standby::volumes`]. Those of a journal have one only in its first
+        /// commit.
         digests: Vec<[u8; 32]>,
         /// The version for which the standby refused the lease, if the lease had ended before this moment.
         is_last_of: Option<u64>,
         /// The answer to [`Release`](Self::Release), if the primary had given up its lease before this moment.
         #[serde(default)]
         released: Option<Duration>,
+        /// The journal that continues the copy, with a position that it had reached at this moment.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        journal: Option<JournalMark>,
     },
     /// Access the objects of a backup.
     Storage(StorageRequest),

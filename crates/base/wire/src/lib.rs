@@ -11,6 +11,7 @@ mod codec;
 mod conn;
 mod connect;
 mod images;
+mod journal;
 pub mod message;
 mod server;
 mod tls;
@@ -21,6 +22,7 @@ pub use client::{ManagerClient, SessionStream, fetch_root, request_certificate};
 pub use clock::SystemClock;
 pub use conn::PeerInfo;
 pub use images::{ImageClient, ImageHandler, LayerStream};
+pub use journal::dial_journal;
 pub use message::{
     ControlAnswer, ControlCall, FindImages, ImageFetcher, ImageHolders, ImageRequest, NodeHealth, Payload, RaftMessage,
     Registration, RootAnswer, SteadyChanges,

@@ -19,6 +19,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::conn::{Conn, OnReceived, PeerInfo};
 use crate::images::ImageHandler;
+use crate::journal::JOURNAL_PROTOCOL;
 use crate::message::{
     CertificateAnswer, ControlAnswer, ControlCall, Empty, Gossip, LogMessage, Payload, RaftAnswer, RaftMessage, RootAnswer,
     TunnelMessage,
@@ -110,7 +111,7 @@ impl Server {
     /// Fails if the listener has no address.
     pub fn start(listener: TcpListener, tls: Tls, handler: Arc<dyn Handler>) -> std::io::Result<Self> {
         let noted = Arc::clone(&handler);
-        Self::open(listener, tls, &routes(ManagerService(handler)), Arc::new(move |who| noted.received(who)))
+        Self::open(listener, tls, &routes(ManagerService(handler)), Arc::new(move |who| noted.received(who)), None)
     }
 
     /// Serves the calls of other nodes until dropped: their reports, requests for images, and volumes that move to this host.
@@ -125,16 +126,22 @@ impl Server {
         volumes: Arc<dyn VolumeHandler>,
     ) -> std::io::Result<Self> {
         let gossip = rpc::gossip_server::GossipServer::new(GossipService(gossip)).max_decoding_message_size(MAX_GOSSIP);
-        let routes =
-            Routes::new(gossip).add_service(crate::images::service(images)).add_service(crate::volumes::service(volumes));
-        Self::open(listener, tls, &routes, Arc::new(|_| {}))
+        let routes = Routes::new(gossip).add_service(crate::images::service(images));
+        let routes = routes.add_service(crate::volumes::service(Arc::clone(&volumes)));
+        Self::open(listener, tls, &routes, Arc::new(|_| {}), Some(volumes))
     }
 
-    fn open(listener: TcpListener, tls: Tls, routes: &Routes, received: OnReceived) -> std::io::Result<Self> {
+    fn open(
+        listener: TcpListener,
+        tls: Tls,
+        routes: &Routes,
+        received: OnReceived,
+        journals: Option<Arc<dyn VolumeHandler>>,
+    ) -> std::io::Result<Self> {
         let addr = listener.local_addr()?;
         let (stop, stopped) = watch::channel(false);
         let serve = |alive| serve(routes.clone(), alive, stopped.clone());
-        let targets = Targets { quick: serve(SERVED), patient: serve(PATIENT) };
+        let targets = Targets { quick: serve(SERVED), patient: serve(PATIENT), journals };
         tokio::spawn(accept(listener, tls, targets, received, stopped));
         Ok(Self { stop, addr })
     }
@@ -154,6 +161,7 @@ type ConnectionSender = mpsc::Sender<Result<Conn, std::io::Error>>;
 struct Targets {
     quick: ConnectionSender,
     patient: ConnectionSender,
+    journals: Option<Arc<dyn VolumeHandler>>,
 }
 
 /// Returns the routes of a manager's services.
@@ -214,27 +222,23 @@ async fn accept(listener: TcpListener, tls: Tls, targets: Targets, received: OnR
         let received = received.clone();
         let stop = stop.clone();
         tokio::spawn(async move {
-            match handshake(tcp, remote, &tls, received, stop).await {
-                // Sending fails if the server has stopped in the meantime.
-                Ok((c, patient)) => {
-                    let target = if patient { targets.patient } else { targets.quick };
-                    drop(target.send(Ok(c)).await);
-                }
-                Err(e) => tracing::debug!(%remote, error = %e, "wire: handshake failed"),
+            if let Err(e) = handshake(tcp, remote, &tls, targets, received, stop).await {
+                tracing::debug!(%remote, error = %e, "wire: handshake failed");
             }
             drop(slot);
         });
     }
 }
 
-/// Performs the handshake. Returns the connection and whether it is for logs or a tunnel.
+/// Performs the handshake, and passes the connection to its target.
 async fn handshake(
     tcp: TcpStream,
     remote: SocketAddr,
     tls: &Tls,
+    targets: Targets,
     received: OnReceived,
     stop: watch::Receiver<bool>,
-) -> Result<(Conn, bool), Box<dyn std::error::Error + Send + Sync>> {
+) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     tcp.set_nodelay(true)?;
     let acceptor = TlsAcceptor::from(tls.state().server.clone());
     let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(tcp)).await??;
@@ -242,8 +246,19 @@ async fn handshake(
         Some(cert) => Some(skep_pki::identity(cert)?),
         None => None,
     };
-    let patient = stream.get_ref().1.alpn_protocol() == Some(PATIENT_PROTOCOL);
-    Ok((Conn::new(stream, PeerInfo { remote, identity }, received, stop), patient))
+    let target = match stream.get_ref().1.alpn_protocol() {
+        Some(JOURNAL_PROTOCOL) => {
+            let (handler, caller) = targets.journals.zip(identity).ok_or("only nodes send journals, and only to this port")?;
+            let (tcp, tls) = stream.into_inner();
+            handler.journals(caller, crate::journal::stream(tcp.into_std()?, tls.into())?);
+            return Ok(());
+        }
+        Some(PATIENT_PROTOCOL) => targets.patient,
+        _ => targets.quick,
+    };
+    // Sending fails if the server has stopped in the meantime.
+    drop(target.send(Ok(Conn::new(stream, PeerInfo { remote, identity }, received, stop))).await);
+    Ok(())
 }
 
 #[derive(Clone)]

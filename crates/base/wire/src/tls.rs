@@ -16,9 +16,11 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use skep_pki::Identity;
 use skep_tls::AcceptAny;
 use skep_types::image::ImageTicket;
+use skep_types::journal::JournalPeer;
 use skep_types::object::TlsInfo;
 use skep_types::{NodeId, Time};
 
+use crate::journal::JOURNAL_PROTOCOL;
 use crate::{PATIENT_PROTOCOL, WireError};
 
 /// A node's certificate, its key and the root that it trusts (PEM).
@@ -86,6 +88,13 @@ impl Tls {
     pub fn replace(&self, c: &Credentials) -> Result<(), WireError> {
         self.0.store(Arc::new(TlsState::new(c)?));
         Ok(())
+    }
+
+    /// Returns what another process of this host needs for [`crate::dial_journal`].
+    #[must_use]
+    pub fn journal_peer(&self, node: NodeId, addr: SocketAddr) -> JournalPeer {
+        let Credentials { root, chain, key } = self.0.load().credentials.clone();
+        JournalPeer { node, addr: self.destination(addr), root, chain, key }
     }
 
     /// Returns this node's identity from its certificate.
@@ -163,7 +172,7 @@ impl TlsState {
             .with_single_cert(chain.clone(), key()?)
             .map_err(tls)?;
         // The server selects the first of these that the client offers.
-        server.alpn_protocols = vec![PATIENT_PROTOCOL.to_vec(), b"h2".to_vec()];
+        server.alpn_protocols = vec![PATIENT_PROTOCOL.to_vec(), b"h2".to_vec(), JOURNAL_PROTOCOL.to_vec()];
         let mut client = client_builder()?.with_root_certificates(roots).with_client_auth_cert(chain, key()?).map_err(tls)?;
         client.alpn_protocols = vec![b"h2".to_vec()];
         // Resumption is disabled because a resumed session would keep the role of an older certificate.

@@ -10,6 +10,7 @@ use async_trait::async_trait;
 use skep_pki::Identity;
 use skep_types::NodeId;
 use skep_types::control::ControlError;
+use skep_types::journal::JournalStream;
 use skep_types::moving::PassHeader;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -39,6 +40,8 @@ pub trait VolumeHandler: Send + Sync + 'static {
     async fn pass(&self, caller: Identity, header: PassHeader, bytes: PassStream) -> Result<Option<Vec<u8>>, ControlError>;
     /// Answers a call for a standby or a backup. The caller's rights have not been checked.
     async fn call(&self, caller: Identity, call: VolumeCall) -> Result<VolumeAnswer, ControlError>;
+    /// Takes over a connection with journals. The caller's rights have not been checked.
+    fn journals(&self, caller: Identity, stream: Box<dyn JournalStream>);
 }
 
 struct VolumeService(Arc<dyn VolumeHandler>);

@@ -238,6 +238,7 @@ impl PlaygroundHost {
             await_gone(&pids);
         }
         lan.unplug(config, self);
+        processes::unmount_volumes_of(&self.exec_root(config));
         processes::unmount_below(&self.exec_root(config));
         processes::unmount_below(&self.data_root(config));
         cgroup::remove(&parent);

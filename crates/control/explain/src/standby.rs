@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use skep_options::standby::span;
-use skep_plan::status::{Reason, SlotStatus};
+use skep_plan::status::{Reason, SlotStatus, periodic_cause};
 use skep_types::Time;
 use skep_types::object::{Service, Task};
 use skep_types::standby::{Failover, Standby, StandbyStep};
@@ -28,6 +28,7 @@ fn describe(task: &str, slot: &SlotStatus, standby: &Standby, swarm: &Swarm<'_>)
         (StandbyStep::Current, None, Some(age)) => {
             format!("is late: its copy is over {} old, because copying takes too long", span(age))
         }
+        (StandbyStep::Current, None, None) if standby.is_in_sync() => "is up to date, with every commit".to_owned(),
         (StandbyStep::Current, None, None) => "is up to date".to_owned(),
         (StandbyStep::Outdated, ..) => {
             format!("is not up to date since {}, and does not take over", clock(standby.since, swarm.now))
@@ -49,8 +50,13 @@ fn describe(task: &str, slot: &SlotStatus, standby: &Standby, swarm: &Swarm<'_>)
              {node}, and another node suits the task"
         )),
         Reason::StandbyBlocked | Reason::DirectoryChanged => Some(format!("    But {}", problem.text)),
+        Reason::StandbyPeriodic => Some(format!("    But {}. Next step: {}", problem.text, problem.remedy.as_ref()?)),
         _ => None,
     }));
+    if slot.problem(Reason::StandbyPeriodic).is_none() {
+        let periodic = |(volume, cause)| format!("    {volume} has periodic copies, because it {}", periodic_cause(cause));
+        lines.extend(standby.periodic.iter().map(periodic));
+    }
     if slot.ends_quorum {
         lines.push(format!(
             "    If {node} fails, the managers lose their quorum, and {task} is frozen. Add a worker, or use three managers."
@@ -89,11 +95,17 @@ fn failover(task: &str, failover: &Failover, swarm: &Swarm<'_>) -> String {
     let to = swarm.node(failover.to).map_or("on a node that is now removed", |node| node.name());
     let loss = match failover.copy.missing.as_nanos().div_ceil(1_000_000_000) {
         // Such a failover is usually planned.
-        0 => format!(", from {from}. No changes are missing."),
+        0 => format!(", from {from}. No changes of its files are missing."),
+        _ if !failover.may_have_lost() => format!(", because {from} failed. No committed write is missing."),
         seconds => {
             let (_, time, _) = split(Moment::from(failover.at.0) - Moment::from(Time(0).after(failover.copy.age).0));
+            let data = if failover.periodic.is_empty() {
+                "Its data".to_owned()
+            } else {
+                format!("The data in {}", failover.periodic.join(", "))
+            };
             format!(
-                ", because {from} failed. Its data are from {time} UTC: at most the last {seconds} s before the failure are missing."
+                ", because {from} failed. {data} are from {time} UTC: at most the last {seconds} s before the failure are missing."
             )
         }
     };
@@ -113,7 +125,7 @@ pub(crate) fn lines(service: &Service, running: &[&Task], swarm: &Swarm<'_>) -> 
         let recent = || service.failovers.iter().filter(|one| one.slot == number && swarm.now.since(one.at) < RECENT);
         let last = recent().next_back();
         // The return of a directory, or a drain, does not bring back the changes that an earlier failover has lost.
-        if let Some(loss) = recent().rfind(|one| !one.copy.missing.is_zero()).filter(|loss| Some(*loss) != last) {
+        if let Some(loss) = recent().rfind(|one| one.may_have_lost()).filter(|loss| Some(*loss) != last) {
             lines.push(failover(&task, loss, swarm));
             lines.push(
                 "    The former files may have these changes. skep volume ls --swarm --all lists those that are kept."
@@ -150,22 +162,8 @@ pub(crate) mod tests {
 
     /// Returns slot 1 with a current standby.
     pub(crate) fn current(primary: &str, node: &str) -> SlotStatus {
-        let standby = Standby {
-            id: MoveId(1),
-            slot: 1,
-            volumes: vec!["pg".to_owned()],
-            primary: node_id(primary),
-            node: node_id(node),
-            version: 2,
-            step: StandbyStep::Current,
-            since: Time(1),
-            error: None,
-            changed: None,
-            late: None,
-            accepted_age: None,
-            is_manual: false,
-            is_idle: false,
-        };
+        let new = Standby::new(MoveId(1), vec!["pg".to_owned()], node_id(primary), node_id(node), Time(1));
+        let standby = Standby { version: 2, step: StandbyStep::Current, ..new };
         SlotStatus { slot: 1, standby: Some(standby), ..SlotStatus::default() }
     }
 
@@ -179,7 +177,8 @@ pub(crate) mod tests {
 
     pub(crate) fn failed_over(time: &str, age: u64, missing: Duration) -> Failover {
         let copy = CopyAge { age: Duration::from_secs(age), missing, size: None };
-        Failover { id: MoveId(1), slot: 1, from: node_id("node1"), to: node_id("node3"), at: at(time), copy, stays: false }
+        let (from, to, synchronous, periodic) = (node_id("node1"), node_id("node3"), Vec::new(), Vec::new());
+        Failover { id: MoveId(1), slot: 1, from, to, at: at(time), copy, stays: false, synchronous, periodic }
     }
 
     fn of(service: &Service, slots: &[SlotStatus], on: &str, nodes: &[NodeView]) -> Vec<String> {

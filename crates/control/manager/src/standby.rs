@@ -28,7 +28,7 @@ const IDLE: Duration = Duration::from_secs(2);
 /// Interval between two orders. A primary that loses its standby needs the answer within three seconds.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Interval during a takeover, while the task does not run.
-const URGENT: Duration = Duration::from_millis(200);
+const URGENT: Duration = Duration::from_millis(50);
 /// Interval for orders and decisions while all standbys are calm and the tables stay the same. In between, nodes only send reports.
 const CALM: Duration = Duration::from_secs(10);
 /// Time without an answer after which a node that is ready is reported. The loss of its host is noticed earlier.
@@ -204,7 +204,7 @@ fn log(old: &VolumeSet, op: &Op) {
     if let Some(failover) =
         new.failovers.last().filter(|last| old.standby.as_ref().is_some_and(|standby| standby.id == last.id))
     {
-        let (node, missing_seconds) = (failover.to, failover.copy.missing.as_secs());
+        let (node, missing_seconds) = (failover.to, failover.lost().as_secs());
         tracing::warn!(?volumes, %node, missing_seconds, "standbys: a standby has taken over");
     }
 }

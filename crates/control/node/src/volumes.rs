@@ -15,10 +15,11 @@ use async_trait::async_trait;
 use skep_agent::MovingVolumes;
 use skep_types::control::{Code, ControlError};
 use skep_types::gossip::PORT;
+use skep_types::journal::{JournalPeer, JournalStream};
 use skep_types::moving::{PassHeader, VolumeOrder, VolumeReport};
 use skep_types::volume_call::{VolumeAnswer, VolumeCall, VolumeRequest};
 use skep_types::{MoveId, NodeId, hostport};
-use skep_wire::{Identity, PassStream, VolumeClient, VolumeHandler, WireError};
+use skep_wire::{Identity, PassStream, Tls, VolumeClient, VolumeHandler, WireError};
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
 
@@ -97,6 +98,12 @@ impl VolumeHandler for VolumeServer {
         }
         self.volumes()?.call(caller.node, call).await
     }
+
+    fn journals(&self, caller: Identity, stream: Box<dyn JournalStream>) {
+        if let Ok(volumes) = self.volumes() {
+            volumes.receive_journals(caller.node, stream);
+        }
+    }
 }
 
 impl SwarmNode {
@@ -139,7 +146,7 @@ impl SwarmNode {
         let addr = SocketAddr::from((ip, PORT)).to_string();
         let files = VolumeClient::new(&addr, node, &tls).map_err(|e| explain(ip, e))?;
         let heartbeats = VolumeClient::for_heartbeats(&addr, node, &tls).map_err(|e| explain(ip, e))?;
-        Ok(NodeVolumeLink { ip, files, heartbeats })
+        Ok(NodeVolumeLink { node, ip, tls, files, heartbeats })
     }
 }
 
@@ -155,12 +162,20 @@ fn explain(ip: Ipv4Addr, error: WireError) -> ControlError {
 /// The connections to the volumes of another node. Heartbeats have their own, so that they do not queue behind files.
 #[derive(Debug)]
 pub struct NodeVolumeLink {
+    node: NodeId,
     ip: Ipv4Addr,
+    tls: Tls,
     files: VolumeClient,
     heartbeats: VolumeClient,
 }
 
 impl NodeVolumeLink {
+    /// Returns what a connection for journals needs, with the present certificate of this node.
+    #[must_use]
+    pub fn journal_peer(&self) -> JournalPeer {
+        self.tls.journal_peer(self.node, SocketAddr::from((self.ip, PORT)))
+    }
+
     /// Sends a pass over a volume. Returns the digest of the node's copy, or `None` if the pass is based on other files.
     ///
     /// # Errors

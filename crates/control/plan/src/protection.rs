@@ -9,7 +9,7 @@ mod tests;
 use std::path::Path;
 
 use skep_options::protect::Settings;
-use skep_options::standby::{COPIES, FREEZE, INTERVAL, MAX_AGE, is_requested};
+use skep_options::standby::{COPIES, SETTINGS, is_requested};
 use skep_options::{EXPIRES, ServiceOptions, backup, migrations};
 use skep_state::Store;
 use skep_types::Time;
@@ -58,7 +58,7 @@ fn resolve(store: &Store, spec: &ServiceSpec, stored: Option<&Service>) -> Swarm
     }
     if settings.is_some() && has_volumes && !spec.mode.is_job() && !spec.labels.contains_key(COPIES) {
         let copies = Labels::from([(COPIES.to_owned(), "2".to_owned())]);
-        let has_own_times = [INTERVAL, FREEZE, MAX_AGE].iter().any(|label| spec.labels.contains_key(*label));
+        let has_own_times = SETTINGS.iter().any(|label| spec.labels.contains_key(*label));
         let error = || cause(ServiceOptions::with(spec, &copies).standby.err()).filter(|_| !has_own_times);
         let mut tie = need_of_node(spec);
         given.no_standby = namesake.or_else(|| tie.take_if(|_cause| has_previous_manager(store))).or_else(error);

@@ -5,6 +5,7 @@
 
 mod directory;
 mod ends;
+mod journal;
 mod late;
 mod manual;
 mod step;
@@ -33,6 +34,8 @@ use crate::slot;
 use crate::volume::{self, Ties, User, is_returning};
 pub(crate) use directory::{expected_return, is_in_use as uses_directory};
 pub use ends::add_ends;
+pub(crate) use journal::needs_consent;
+pub use journal::wants_journal;
 pub(crate) use manual::cause as manual_cause;
 pub use manual::{for_nodes, may_keep, set_manual};
 pub use step::{PrimaryState, StandbyFacts, StandbyVerdict, judge_standby};
@@ -61,7 +64,16 @@ pub fn orders(store: &Store) -> BTreeMap<NodeId, StandbyOrders> {
             let left_at = if is_primary || standby.is_manual { None } else { directory::left_at(store, standby) };
             let service = users.first().map(|user| &user.service.spec.name).or(policy.services.first());
             let (standby, service, times) = (for_nodes(standby), service.cloned().unwrap_or_default(), policy.settings.times);
-            all.entry(node).or_default().duties.push(StandbyDuty { standby, service, is_primary, addr, times, left_at });
+            let journal_group = journal::group(store, &users, &policy, &standby);
+            all.entry(node).or_default().duties.push(StandbyDuty {
+                standby,
+                service,
+                is_primary,
+                addr,
+                times,
+                left_at,
+                journal_group,
+            });
         }
         let image = users.first().and_then(|user| image_order(store, &user.service, standby.node));
         all.entry(standby.node).or_default().images.extend(image.map(|image| (standby.id, image)));
@@ -80,7 +92,9 @@ pub fn is_calm(store: &Store, reports: &StandbyReports) -> bool {
                 report.version == standby.version
                     && report.request.is_none()
                     && report.error.is_none()
-                    && (node != standby.node || report.changed == standby.changed)
+                    && (node != standby.node
+                        || (&report.changed, report.has_changes) == (&standby.changed, standby.has_changes))
+                    && (node != standby.primary || report.periodic == standby.periodic)
             })
     };
     let all = || store.standbys().map(|(_, standby)| standby);
@@ -291,6 +305,7 @@ fn choose(store: &Store, set: &VolumeSet, source: &Source<'_>) -> Option<NodeId>
             && !holds_any(store, node.id, &names)
             && !names.iter().any(|name| volume::has_unrelated_files(store, node, name))
     };
+    let of_stack = journal::nodes_of_stack(store, set, source.node);
     let rank = |node: &&Arc<Node>| {
         let own = service.map(|service| store.live_on(service.id, node.id));
         let load = (own, copies.get(&node.id).copied().unwrap_or(0), store.load(node.id).tasks);
@@ -303,6 +318,7 @@ fn choose(store: &Store, set: &VolumeSet, source: &Source<'_>) -> Option<NodeId>
             node.description.disk(),
             lack_of_room(store, &ties.users, node).is_some(),
             directory::is_slow(node, &names),
+            !of_stack.contains(&node.id),
             keeps_backups(&ties, node),
             load,
             node.id,
@@ -384,22 +400,8 @@ pub(crate) fn begin(store: &Store, set: &VolumeSet, now: Time, ids: &mut dyn FnM
     if volumes.is_empty() || others.flat_map(|other| &other.standby).any(|other| other.primary == primary) {
         return None;
     }
-    let standby = Standby {
-        id: MoveId(ids()),
-        slot: source.user.map_or(0, |user| user.slot),
-        volumes,
-        primary,
-        node,
-        version: 1,
-        step: StandbyStep::Outdated,
-        since: now,
-        error: None,
-        changed: None,
-        late: None,
-        accepted_age: None,
-        is_manual: false,
-        is_idle: false,
-    };
+    let slot = source.user.map_or(0, |user| user.slot);
+    let standby = Standby { slot, ..Standby::new(MoveId(ids()), volumes, primary, node, now) };
     if is_void(store, set, &users, &standby) || must_give_way(store, &users, &standby) {
         return None;
     }
@@ -426,6 +428,9 @@ pub fn enter(standby: &mut Standby, step: StandbyStep, now: Time) {
     if step != standby.step {
         standby.since = now;
     }
+    if step == StandbyStep::Outdated {
+        standby.synchronous.clear();
+    }
     (standby.step, standby.version, standby.accepted_age) = (step, standby.version + 1, None);
 }
 
@@ -445,8 +450,13 @@ fn reported_error(store: &Store, standby: &Standby, facts: &StandbyFacts<'_>) ->
 fn switch(store: &Store, set: &mut VolumeSet, users: &Users, standby: &Standby, copy: CopyAge, transaction: &mut Transaction) {
     let (from, to, now) = (standby.primary, standby.node, transaction.time);
     // A planned failover must not hide an earlier loss.
-    set.failovers.retain(|old| old.from != from || (copy.missing.is_zero() && !old.copy.missing.is_zero()));
-    set.failovers.push(Failover { id: standby.id, slot: standby.slot, from, to, at: now, copy, stays: false });
+    let synchronous = standby.synchronous.clone();
+    let periodic =
+        standby.volumes.iter().filter(|name| !synchronous.is_empty() && !synchronous.contains(name)).cloned().collect();
+    let failover =
+        Failover { id: standby.id, slot: standby.slot, from, to, at: now, copy, stays: false, synchronous, periodic };
+    set.failovers.retain(|old| old.from != from || (!failover.may_have_lost() && old.may_have_lost()));
+    set.failovers.push(failover);
     set.failovers.drain(..set.failovers.len().saturating_sub(MAX_FAILOVERS));
     let mut changes = VolumeChanges::new(store);
     for record in records(store, standby) {
@@ -520,7 +530,7 @@ pub(crate) fn advance(
     let report = |node| reports.get(&node).and_then(|all| all.iter().find(|report| report.id == old.id));
     // The report that makes a standby current must already prevent its return.
     let changed = report(old.node).map_or(&old.changed, |report| &report.changed).as_ref().map(|path| brief(path, MAX_ERROR));
-    let old = &Standby { changed, ..old.clone() };
+    let old = &journal::with_kinds(Standby { changed, ..old.clone() }, report(old.primary), report(old.node));
     let facts = StandbyFacts {
         primary: reported_state(store, old, report(old.primary), now),
         can_run: can_take_over(store, users, old),
@@ -531,6 +541,7 @@ pub(crate) fn advance(
         of_primary: report(old.primary).filter(|_| !has_lost_files(store, old)),
         of_standby: report(old.node),
         max_age: settings.max_age,
+        needs_consent: needs_consent(store, old),
     };
     if late::needs_more_room(store, set, users, old, &facts) {
         return;
@@ -554,7 +565,12 @@ pub(crate) fn advance(
             let limit = old.accepted_age.map_or_else(|| format!("{} ({MAX_AGE})", span(settings.max_age)), span);
             standby.error = Some(format!("its copy is older than {limit}"));
         }
+        StandbyVerdict::NeedsConsent => standby.error = Some("its copy may lack commits".to_owned()),
         StandbyVerdict::Enter(step) => enter(&mut standby, step, now),
+        StandbyVerdict::Promised(synchronous) => {
+            enter(&mut standby, StandbyStep::Current, now);
+            standby.synchronous = synchronous;
+        }
         StandbyVerdict::Switch(copy) => return switch(store, set, users, old, copy, transaction),
         StandbyVerdict::End => return,
     }

@@ -26,7 +26,7 @@ pub use backups::{BackupStatus, Backups};
 pub use mounts::Gaps;
 pub use problem::{Problem, Reason, Verdict};
 pub(crate) use standbys::standby_alert;
-pub use standbys::{SlotStatus, StandbyRequest};
+pub use standbys::{SlotStatus, StandbyRequest, periodic_cause};
 
 /// Time for a new holder to report its volumes. It has confirmed the files to the move or the standby, and its last report may be older.
 pub(crate) const NEXT_REPORT: Duration = Duration::from_secs(10);

@@ -77,7 +77,7 @@ impl Store {
                 ("slot", slot.to_string()),
                 ("from", self.node_name(failover.from)),
                 ("to", self.node_name(failover.to)),
-                ("missing", format!("{}s", failover.copy.missing.as_millis().div_ceil(1000))),
+                ("missing", format!("{}s", failover.lost().as_millis().div_ceil(1000))),
             ];
             event(service, "failover", attributes, time)
         };

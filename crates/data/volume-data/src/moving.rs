@@ -326,7 +326,8 @@ impl VolumeMoves {
         for name in names {
             let Ok(info) = self.engine.volumes.get(name) else { continue };
             let is_plain = info.is_plain();
-            let measure = tokio::task::spawn_blocking(move || skep_archive::data_size(info.mountpoint.as_ref()).ok());
+            let store = Arc::clone(&self.engine.volumes);
+            let measure = tokio::task::spawn_blocking(move || skep_archive::data_size(&store.files_of(&info)).ok());
             let size = tokio::time::timeout_at(deadline, measure).await.ok().and_then(|size| size.ok()?);
             volumes.push(FoundVolume { name: name.clone(), size, is_plain, users: self.users(name) });
         }

@@ -6,6 +6,7 @@
 //! volumes/.standby/ID/copy.json       time of the complete copy
 //! volumes/.standby/ID/files/NAME      the copy of a volume
 //! volumes/.standby/ID/passes/N@INDEX  received passes that are not applied yet
+//! volumes/.standby/ID/journals/ID     the journal that continues the copy
 //! ```
 
 mod copy;
@@ -26,6 +27,8 @@ use skep_engine::error::{Code, EngineError, Result};
 use skep_engine::leases::duty::{StoredDuty, stored};
 use skep_engine::volumes::{VolumeStore, check_name};
 use skep_engine_api::{SwarmVolumes, TaskImages, VolumeLink};
+use skep_task::lease::HEARTBEAT;
+use skep_types::journal::JournalStream;
 use skep_types::moving::PassHeader;
 use skep_types::standby::{MAX_DUTIES, StandbyDuty, StandbyOrders, StandbyReport, StandbyVolume};
 use skep_types::sync::lock;
@@ -39,6 +42,8 @@ use primary::Primary;
 
 /// Number of ended standbys that are remembered, so that a late order of a former leader does not begin them again.
 const MAX_ENDED: usize = 256;
+/// Max connections for journals. Each standby may have one, and a few whose other end is gone.
+const MAX_CONNECTIONS: usize = 4 * MAX_DUTIES;
 /// Max time for the last copies before the daemon ends. The managers then have time to mark a standby as outdated, before systemd kills the
 /// daemon after 90 seconds.
 const LAST_COPIES: Duration = Duration::from_secs(60);
@@ -100,6 +105,8 @@ pub struct Standbys {
     roles: Mutex<BTreeMap<MoveId, Role>>,
     /// Wakes the task that sends heartbeats.
     has_new_primary: Notify,
+    /// Each thread that receives journals has a copy.
+    connections: Arc<()>,
     /// The standbys that have ended last. Locked during an order.
     ended: tokio::sync::Mutex<VecDeque<MoveId>>,
 }
@@ -115,7 +122,13 @@ impl Standbys {
     pub fn new(engine: Arc<Engine>, images: Arc<dyn TaskImages>, free: FreeSpace) -> Arc<Self> {
         let around = Arc::new(Surroundings { engine, images, free, swarm: OnceLock::new(), links: Mutex::default() });
         let ended = tokio::sync::Mutex::default();
-        let standbys = Arc::new(Self { around, roles: Mutex::default(), has_new_primary: Notify::new(), ended });
+        let standbys = Arc::new(Self {
+            around,
+            roles: Mutex::default(),
+            has_new_primary: Notify::new(),
+            connections: Arc::default(),
+            ended,
+        });
         tokio::spawn(heartbeats::send(Arc::clone(&standbys)));
         stored(&standbys.around.engine.volumes).for_each(|(_, stored)| standbys.begin(stored));
         standbys
@@ -179,7 +192,12 @@ impl Standbys {
         for duty in duties {
             let id = duty.standby.id;
             match self.role(id) {
-                Some(Role::Primary(primary)) => primary.follow(duty),
+                Some(Role::Primary(primary)) => {
+                    primary.follow(duty);
+                    if primary.awaits_refusal() {
+                        self.has_new_primary.notify_one();
+                    }
+                }
                 Some(Role::Keeper(keeper)) => keeper.follow(duty),
                 None => {
                     let error = self.accept(duty).err().map(|error| error.message);
@@ -192,6 +210,8 @@ impl Standbys {
                 keeper.fetch(image);
             }
         }
+        // A server that hangs must not keep the reports back.
+        let _ = tokio::time::timeout(HEARTBEAT, self.around.engine.volumes.mounts.refresh()).await;
         let roles: Vec<Role> = lock(&self.roles).values().cloned().collect();
         reports.extend(roles.iter().map(|role| match role {
             Role::Primary(primary) => primary.report(),
@@ -209,7 +229,7 @@ impl Standbys {
         }
         // A later version means that this host has lost its state, and with it its promise.
         let promised = if duty.standby.version > 1 { duty.standby.version } else { 0 };
-        let stored = StoredDuty { duty, promised };
+        let stored = StoredDuty { duty, promised, journal: None };
         stored.write(&self.around.engine.volumes)?;
         self.begin(stored);
         Ok(())
@@ -240,6 +260,33 @@ impl Standbys {
     pub async fn hand_over(&self, has_containers: bool) {
         let all = self.primaries();
         join_all(all.iter().map(|primary| primary.stop(LAST_COPIES, has_containers))).await;
+    }
+
+    fn keepers(&self) -> Vec<Arc<Keeper>> {
+        let keeper = |role: &Role| if let Role::Keeper(keeper) = role { Some(Arc::clone(keeper)) } else { None };
+        lock(&self.roles).values().filter_map(keeper).collect()
+    }
+
+    /// Lets the standbys on this host become outdated before the daemon ends, so that no sync call waits for them in vain.
+    pub async fn withdraw(&self) {
+        join_all(self.keepers().iter().map(|keeper| keeper.withdraw())).await;
+    }
+
+    /// Receives the journals of a primary in a thread of their own, until the connection ends.
+    pub fn receive_journals(self: &Arc<Self>, caller: NodeId, mut stream: Box<dyn JournalStream>) {
+        let of_caller = move |standbys: &Self| standbys.keepers().into_iter().filter(move |keeper| keeper.primary == caller);
+        let (standbys, counted) = (Arc::clone(self), Arc::clone(&self.connections));
+        if of_caller(self).next().is_none() || Arc::strong_count(&counted) > MAX_CONNECTIONS {
+            return;
+        }
+        let receive = move || {
+            let ended = skep_journal::receive(&mut *stream, &|id| of_caller(&standbys).find_map(|keeper| keeper.journal(id)));
+            tracing::debug!(node = %caller, ?ended, "standbys: a connection for journals has ended");
+            drop(counted);
+        };
+        if let Err(error) = std::thread::Builder::new().name("journal".to_owned()).spawn(receive) {
+            tracing::warn!(%error, "standbys: cannot receive a journal; its primary tries again");
+        }
     }
 
     /// Returns the standby that this host keeps for a node.

@@ -3,14 +3,20 @@
 //!
 //! A volume is the time of its last write. Faults: broken links, lost and late messages, loss of power, daemons that crash or stall while
 //! their containers run, daemons that stop on purpose, and clocks that differ by up to 2 %. At times, the standby is manual.
+//!
+//! In every other simulation, the volume has a [journal], whose server also crashes. A power cut then discards what a host has not synced.
+//! No sync call may return alone while the managers count on the standby, and no failover may lose one that has returned.
+
+mod journal;
 
 use std::time::Duration;
 
 use skep_plan::standby::{PrimaryState, StandbyFacts, StandbyVerdict, enter, for_nodes, judge_standby, set_manual};
-use skep_task::lease::{HEARTBEAT, PrimaryLease, StandbyLease};
+use skep_task::lease::{HEARTBEAT, JournalHealth, PrimaryLease, StandbyLease};
 use skep_types::standby::{CopyAge, LeaseAnswer, Standby, StandbyReport, StandbyStep, StepRequest};
 use skep_types::{MoveId, NodeId, Time};
 
+use self::journal::{Frames, Log, Server};
 use crate::rng::Rng;
 
 const TICK: Duration = Duration::from_millis(100);
@@ -23,6 +29,7 @@ const COPY_INTERVAL: Duration = Duration::from_secs(10);
 const MAX_AGE: Duration = Duration::from_secs(300);
 /// The seconds of each period in which the standby should be manual.
 const MANUAL: std::ops::Range<u64> = 150..170;
+const VOLUME: &str = "data";
 /// Index of the managers among the senders of messages.
 const MANAGERS: usize = 2;
 
@@ -35,6 +42,8 @@ pub struct LeaseOutcome {
     pub failovers: u64,
     /// Number of failovers without any loss.
     pub lossless: u64,
+    /// Number of failovers from a standby that was in sync.
+    pub synchronous: u64,
 }
 
 #[derive(Debug, Clone)]
@@ -57,8 +66,12 @@ enum Message {
         at: Duration,
         is_last_of: Option<u64>,
         released: Option<Duration>,
+        /// The journal that continues the files, with the time of those at its start.
+        journal: Option<(u64, Duration)>,
     },
     Copied(MoveId),
+    Frames(Frames),
+    Synced(u64, Option<u64>),
     Order(Standby),
     Report(Option<StandbyReport>),
 }
@@ -84,6 +97,17 @@ struct Host {
     copy: Option<(Duration, Duration)>,
     /// On disk: the volume.
     written: Duration,
+    /// The part of the volume that survives a power cut, if it has a journal.
+    synced: Duration,
+    /// The last write whose sync call has returned.
+    committed: Duration,
+    server: Server,
+    /// The journal that this host has begun last, with the time of the files at its start.
+    begun: Option<(u64, Duration)>,
+    /// On disk: the journal of the promise.
+    promised_journal: Option<u64>,
+    /// On disk: the journal that continues the copy.
+    log: Option<Log>,
     /// The container, with the end of the lease that its shim knows.
     container: Option<Option<Duration>>,
     /// End of the time for which its shim holds the container frozen.
@@ -138,6 +162,7 @@ impl Host {
                 }
                 let promised = if record.version > 1 { record.version } else { 0 };
                 (self.stored, self.copy) = (Some((record, promised)), None);
+                (self.server, self.promised_journal, self.log) = Default::default();
                 self.start_daemon(own, now);
             }
         }
@@ -148,7 +173,8 @@ impl Host {
         Some(match self.role.as_ref()? {
             Role::Primary(lease) => {
                 let request = lease.request(self.container.is_none_or(|lease| lease.is_some()), clock);
-                StandbyReport { id, version: lease.version(), request, ..StandbyReport::default() }
+                let synchronous = Vec::from_iter(self.promised_journal.map(|_journal| VOLUME.to_owned()));
+                StandbyReport { id, version: lease.version(), request, synchronous, ..StandbyReport::default() }
             }
             Role::Standby(lease) => {
                 // In real time, for the comparison with the loss.
@@ -176,28 +202,14 @@ struct Model {
     /// Messages with their arrival, sender and receiver.
     messages: Vec<(Duration, usize, usize, Message)>,
     outcome: LeaseOutcome,
+    /// The number of the last journal. `None` if the volume has periodic copies.
+    journals: Option<u64>,
 }
 
 /// Returns a new standby. Later ones have higher ids.
 fn record(number: u128, primary: usize) -> Standby {
     let (primary, node) = (NodeId(primary as u128), NodeId(1 - primary as u128));
-    let (id, step, since) = (MoveId(number), StandbyStep::Outdated, Time(0));
-    Standby {
-        id,
-        slot: 1,
-        volumes: Vec::new(),
-        primary,
-        node,
-        version: 1,
-        step,
-        since,
-        error: None,
-        changed: None,
-        late: None,
-        accepted_age: None,
-        is_manual: false,
-        is_idle: false,
-    }
+    Standby::new(MoveId(number), vec![VOLUME.to_owned()], primary, node, Time(0))
 }
 
 impl Model {
@@ -213,6 +225,12 @@ impl Model {
             stored: None,
             copy: None,
             written: zero,
+            synced: zero,
+            committed: zero,
+            server: Server::default(),
+            begun: None,
+            promised_journal: None,
+            log: None,
             container: None,
             hold: zero,
             released: None,
@@ -233,6 +251,7 @@ impl Model {
             reports,
             messages: Vec::new(),
             outcome,
+            journals: (seed % 2 == 1).then_some(0),
         }
     }
 
@@ -252,10 +271,16 @@ impl Model {
     fn fault(&mut self) {
         let (index, now) = (self.rng.below(2), self.now);
         let host = &mut self.hosts[index];
-        match self.rng.below(13) {
+        match self.rng.below(14) {
             0..=3 => self.links[self.rng.below(3)] ^= true,
             4 => self.has_quorum ^= true,
-            5 => (host.has_power, host.has_daemon, host.role, host.container) = (false, false, None, None),
+            5 => {
+                (host.has_power, host.has_daemon, host.role, host.container) = (false, false, None, None);
+                host.server = Server::default();
+                host.log.iter_mut().for_each(Log::lose_power);
+                host.written = self.journals.map_or(host.written, |_last| host.synced);
+            }
+            10 => host.server.end(),
             6 => (host.has_daemon, host.role) = (false, None),
             7 if host.has_power => host.start_daemon(index, now),
             8 => host.stalled = now + Duration::from_millis(self.rng.range(0..12_000)),
@@ -283,10 +308,16 @@ impl Model {
         else {
             return;
         };
+        let health =
+            |server: &Server, journal| self.journals.map_or(JournalHealth::Works, |_last| server.health(journal, clock));
+        let journal = if lease.limit().is_some() { host.promised_journal } else { host.server.journal() };
+        lease.note_journal(health(&host.server, journal));
         if let Some(version) = lease.next_promise(record.is_manual, clock) {
-            *promised = version;
+            (*promised, host.promised_journal) = (version, journal);
             lease.promise(version);
         }
+        let returned = host.server.set_rule(lease.limit().is_some() && host.promised_journal.is_some());
+        host.committed = returned.unwrap_or(host.committed);
         // The agent starts the task of its last order, also without managers.
         match (&mut host.container, lease.limit()) {
             (Some(known), limit) => *known = limit.map(|until| until.max(known.unwrap_or_default())),
@@ -307,15 +338,21 @@ impl Model {
         let written = host.written;
         let is_last_of = last.and_then(|last| last.refused);
         let released = host.released.filter(|_| last.is_some());
+        if let Some(last) = self.journals.as_mut().filter(|_last| host.server.journal().is_none() && lease.limit().is_none()) {
+            *last += 1;
+            (host.begun, host.next_copy) = (Some((*last, written)), clock);
+            host.server.begin(*last, written, clock);
+        }
+        let journal = host.begun.filter(|(id, _)| Some(*id) == host.server.journal());
         if lease.is_released() {
             let Some(_) = host.released else { return self.send(own, 1 - own, Message::Release(id)) };
             // The daemon ends without an answer, so the copy can arrive after the next one has started.
             (host.has_daemon, host.role) = (false, None);
-            return self.send(own, 1 - own, Message::Copy { id, written, at: now, is_last_of, released });
+            return self.send(own, 1 - own, Message::Copy { id, written, at: now, is_last_of, released, journal });
         }
         if clock >= host.next_copy || is_last_of.is_some() || lease.needs_copy(clock) {
             host.next_copy = clock + COPY_INTERVAL;
-            self.send(own, 1 - own, Message::Copy { id, written, at: now, is_last_of, released });
+            self.send(own, 1 - own, Message::Copy { id, written, at: now, is_last_of, released, journal });
         }
         self.send(own, 1 - own, Message::Heartbeat { id, sent: clock });
     }
@@ -345,12 +382,15 @@ impl Model {
                 host.released = Some(grant);
                 return;
             }
-            (Message::Copy { id, written, at, is_last_of, released }, Some(Role::Standby(lease)))
+            (Message::Copy { id, written, at, is_last_of, released, journal }, Some(Role::Standby(lease)))
                 if own == Some(id)
                     && lease.step().0 != StandbyStep::Installing
                     && host.copy.is_none_or(|(_, known)| known < at) =>
             {
                 host.copy = Some((written, at));
+                if host.log.map(|log| log.id) < journal.map(|(id, _)| id) {
+                    host.log = journal.map(|(id, start)| Log::new(id, start));
+                }
                 lease.copied(is_last_of, released);
                 Message::Copied(id)
             }
@@ -358,6 +398,14 @@ impl Model {
                 return lease.answer(answer, sent, clock);
             }
             (Message::Copied(id), Some(Role::Primary(lease))) if own == Some(id) => return lease.copied(),
+            (Message::Frames(frames), Some(Role::Standby(lease))) if lease.step().0 != StandbyStep::Installing => {
+                let Some((journal, synced)) = Log::receive(host.log.as_mut(), frames) else { return };
+                Message::Synced(journal, synced)
+            }
+            (Message::Synced(journal, synced), _) => {
+                host.committed = host.server.acknowledge(journal, synced, clock).unwrap_or(host.committed);
+                return;
+            }
             _ => return,
         };
         self.send(to, from, answer);
@@ -379,13 +427,26 @@ impl Model {
             of_primary: report(primary),
             of_standby: report(standby),
             max_age: MAX_AGE,
+            needs_consent: false,
         };
         match judge_standby(&self.record, &facts) {
-            StandbyVerdict::Stay | StandbyVerdict::AwaitsBoot | StandbyVerdict::TooOld => {}
+            StandbyVerdict::Stay | StandbyVerdict::AwaitsBoot | StandbyVerdict::TooOld | StandbyVerdict::NeedsConsent => {}
+            StandbyVerdict::Promised(synchronous) => {
+                enter(&mut self.record, StandbyStep::Current, Time(0));
+                self.record.synchronous = synchronous;
+            }
             StandbyVerdict::Enter(step) => enter(&mut self.record, step, Time(0)),
             StandbyVerdict::End => self.record = record(self.record.id.0 + 1, primary),
             StandbyVerdict::Switch(shown) => {
                 let (written, at) = self.hosts[standby].copy.ok_or("a standby without a copy has taken over")?;
+                let written = self.hosts[standby].log.map_or(written, |log| written.max(log.cached.1));
+                if self.journals.is_some() && (!self.record.is_in_sync() || written < self.hosts[primary].committed) {
+                    return Err(format!(
+                        "the failover has lost the commit at {:?}: {:?}",
+                        self.hosts[primary].committed, self.record
+                    ));
+                }
+                self.outcome.synchronous += u64::from(self.journals.is_some());
                 let lost = self.hosts[primary].written.saturating_sub(written.max(at));
                 if lost > shown.missing + Duration::from_micros(1) {
                     return Err(format!("the failover has lost {lost:?}, but it shows {shown:?}"));
@@ -395,11 +456,31 @@ impl Model {
                 // In the worst case, the task starts at once.
                 let host = &mut self.hosts[standby];
                 (host.written, host.container) = (written, host.has_power.then_some(None));
+                (host.synced, host.committed, host.server) = (written, written, Server::default());
                 self.record = record(self.record.id.0 + 1, standby);
             }
         }
         set_manual(&mut self.record, is_manual);
         (0..2).for_each(|index| self.send(MANAGERS, index, Message::Order(for_nodes(&self.record))));
+        Ok(())
+    }
+
+    /// Does the work of a container and of its file server.
+    fn write(&mut self, own: usize) -> Result<(), String> {
+        let (now, host) = (self.now, &mut self.hosts[own]);
+        let (clock, is_synced) = (host.clock(now), now.subsec_millis() == 0);
+        if host.writes(now) {
+            (host.written, host.synced) = (now, if is_synced { now } else { host.synced });
+            if host.server.write(now, is_synced, clock) {
+                host.committed = now;
+                if self.record.is_in_sync() {
+                    return Err(format!("a sync call has returned alone: {:?}", self.record));
+                }
+            }
+        }
+        if let Some(frames) = now.subsec_millis().is_multiple_of(300).then(|| host.server.frames(clock)).flatten() {
+            self.send(own, 1 - own, Message::Frames(frames));
+        }
         Ok(())
     }
 
@@ -417,7 +498,7 @@ impl Model {
         if self.has_quorum && now.subsec_millis().is_multiple_of(500) {
             self.decide()?;
         }
-        self.hosts.iter_mut().filter(|host| host.writes(now)).for_each(|host| host.written = now);
+        (0..2).try_for_each(|index| self.write(index))?;
         match self.hosts.iter().all(|host| host.writes(now)) {
             true => Err(format!("two writers: {:?}", self.record)),
             false => Ok(()),
@@ -447,7 +528,7 @@ impl Model {
 /// Simulates half an hour for each seed.
 ///
 /// # Errors
-/// The first seed with two writers, with a larger loss than users see, or without recovery.
+/// The first seed with two writers, with a lost commit, with a larger loss than users see, or without recovery.
 pub fn standby_under_faults(seeds: std::ops::Range<u64>) -> Result<LeaseOutcome, String> {
     let mut outcome = LeaseOutcome::default();
     for seed in seeds {

@@ -118,6 +118,8 @@ pub trait MovingVolumes: Send + Sync + 'static {
     ) -> Result<Option<Vec<u8>>, ControlError>;
     /// Answers a call for a standby or a backup, if a manager has ordered it.
     async fn call(&self, from: NodeId, call: VolumeCall) -> Result<VolumeAnswer, ControlError>;
+    /// Receives the journals of another node in the background, if a manager has ordered their standbys.
+    fn receive_journals(&self, from: NodeId, stream: Box<dyn skep_types::journal::JournalStream>);
     /// True if this host has a part in a standby.
     fn has_standbys(&self) -> bool;
     /// Sends the last changes to the standbys, after the containers have stopped.

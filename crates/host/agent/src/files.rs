@@ -265,6 +265,7 @@ mod tests {
                 probe: None,
                 has_run: false,
                 is_server: false,
+                has_journal: false,
             }
         };
         let disk = Arc::new(Disk::default());

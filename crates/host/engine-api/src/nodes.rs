@@ -44,4 +44,6 @@ pub trait VolumeLink: Send + Sync + 'static {
     async fn send(&self, header: PassHeader, bytes: mpsc::Receiver<Vec<u8>>) -> Result<Option<Vec<u8>>>;
     /// Sends a call for a standby or a backup.
     async fn call(&self, call: VolumeCall) -> Result<VolumeAnswer>;
+    /// Returns what a connection for journals needs.
+    fn journal_peer(&self) -> skep_types::journal::JournalPeer;
 }

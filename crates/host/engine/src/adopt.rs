@@ -25,7 +25,7 @@ use crate::net::{NetConfig, NetworkManager, Sandbox};
 use crate::plugin::Plugins;
 use crate::shim_client::ShimConnection;
 use crate::task_load::TaskCounters;
-use crate::volumes::VolumeStore;
+use crate::volumes::{VolumeMounts, VolumeStore};
 use crate::{Engine, EngineConfig, without_device_filter};
 
 /// Time that the API waits for the containers that start with the daemon.
@@ -79,7 +79,8 @@ impl Engine {
         }
         let containers = config.data_root.join("containers");
         make_dirs(&config).map_err(|(dir, cause)| disk("make", &dir)(cause))?;
-        let volumes = VolumeStore::open(&config.data_root).map_err(disk("open the volumes of", &config.data_root))?;
+        let volumes = VolumeStore::with_mounts(&config.data_root, VolumeMounts::adopt(&config.exec_root));
+        let volumes = volumes.map_err(disk("open the volumes of", &config.data_root))?;
         volumes.damage().for_each(|text| tracing::error!("{text}"));
         let (mut known, mut damaged) = (Vec::new(), Vec::new());
         for entry in std::fs::read_dir(&containers).map_err(disk("read", &containers))?.flatten() {
@@ -143,6 +144,7 @@ impl Engine {
             closing: AtomicBool::new(false),
             damaged_records: damaged,
             users: crate::container::UserNamespaces::default(),
+            volume_turns: crate::container::VolumeTurns::default(),
         });
         for (container, ..) in &found {
             engine.registry_insert(Arc::clone(container));
@@ -165,6 +167,7 @@ impl Engine {
         }
         tokio::spawn(Self::pack_logs(Arc::downgrade(&engine)));
         tokio::spawn(Self::report_fences(Arc::downgrade(&engine)));
+        tokio::spawn(Self::watch_mounts(Arc::downgrade(&engine)));
         tokio::spawn(Self::follow_name_servers(Arc::downgrade(&engine)));
         tokio::spawn(Plugins::watch(Arc::downgrade(&engine.plugins)));
         tokio::spawn(Self::record_load(Arc::downgrade(&engine)));

@@ -126,6 +126,7 @@ pub struct Engine {
     /// Short IDs of the containers whose records could not be read.
     damaged_records: Vec<String>,
     users: container::UserNamespaces,
+    volume_turns: container::VolumeTurns,
 }
 
 impl std::fmt::Debug for Engine {

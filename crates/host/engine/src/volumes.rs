@@ -9,6 +9,7 @@ mod directories;
 mod disks;
 mod in_place;
 mod kept;
+mod mounts;
 mod previews;
 pub mod replaced;
 mod stamps;
@@ -23,11 +24,13 @@ use skep_archive::remove_tree;
 use skep_types::OriginId;
 use skep_types::container::MountPoint;
 use skep_types::container::VolumeInfo;
+use skep_types::journal::PeriodicCause;
 use skep_types::spec::Labels;
 use skep_types::stamp::Stamp;
 use skep_types::volume::{self, Filesystem};
 use tokio::sync::{OwnedMutexGuard, watch};
 
+pub use self::mounts::{FilesPath, MountDuty, VolumeMounts};
 use crate::error::{EngineError, Result, conflict, internal, invalid, not_found};
 use crate::files::{read_json, read_with_copy, write_json, write_with_copy};
 
@@ -55,6 +58,8 @@ pub(crate) struct PluginMount {
 #[derive(Debug)]
 pub struct VolumeStore {
     root: PathBuf,
+    /// The mounts of the volumes with a journal.
+    pub mounts: Arc<VolumeMounts>,
     volumes: Mutex<BTreeMap<String, VolumeInfo>>,
     /// Mounts of plugin volumes, by volume name.
     plugin_mounts: Mutex<BTreeMap<String, Vec<PluginMount>>>,
@@ -136,6 +141,11 @@ impl VolumeStore {
     /// # Errors
     /// When the directory cannot be created or read.
     pub fn open(data_root: &Path) -> std::io::Result<Self> {
+        Self::with_mounts(data_root, VolumeMounts::default())
+    }
+
+    /// Like [`open`](Self::open), for a host on which volumes may be mounted.
+    pub(crate) fn with_mounts(data_root: &Path, mounts: VolumeMounts) -> std::io::Result<Self> {
         let root = data_root.join("volumes");
         // Exists in advance, so that volumes can be removed when the disk is full.
         std::fs::create_dir_all(root.join(REMOVED))?;
@@ -155,7 +165,7 @@ impl VolumeStore {
                 } else if info.driver() == "local" {
                     // The data root may have been moved.
                     info.mountpoint = entry.path().join("_data").display().to_string();
-                    if !Path::new(&info.mountpoint).exists() {
+                    if !mounts.files(Path::new(&info.mountpoint)).exists() {
                         without_files.push(name);
                     }
                 }
@@ -172,6 +182,7 @@ impl VolumeStore {
             without_files,
             discarded: Mutex::new(stamps::read_discarded(&root)),
             root,
+            mounts: Arc::new(mounts),
             volumes: Mutex::new(volumes),
             plugin_mounts: Mutex::new(plugin_mounts),
             starting: Mutex::default(),
@@ -205,7 +216,7 @@ impl VolumeStore {
         let dir = self.get(name).ok().filter(|volume| volume.driver() == "local")?.mountpoint;
         let text =
             || format!("Volume {name} has lost its directory {dir}: restore it, or run `skep volume rm {name}` on this host");
-        (!Path::new(&dir).exists()).then(text)
+        (!self.mounts.files(Path::new(&dir)).exists()).then(text)
     }
 
     /// Fails for a volume without its directory, which the error of the runtime would not name.
@@ -329,6 +340,9 @@ impl VolumeStore {
     /// # Errors
     /// 404, 409 if the volume is in use, 500 when the disk reports an error.
     pub fn remove(&self, name: &str, force: bool, users: &[String]) -> Result<()> {
+        if users.is_empty() {
+            self.uncover(name)?;
+        }
         let mut volumes = crate::lock(&self.volumes);
         if !volumes.contains_key(name) {
             return if force { Ok(()) } else { Err(not_found(format!("get {name}: no such volume"))) };
@@ -353,6 +367,22 @@ impl VolumeStore {
         crate::lock(&self.directories).remove(name);
         drop(volumes);
         unless_missing(remove_tree(&aside))
+    }
+
+    /// Removes the mount of a volume whose files are about to be replaced. No container may use it.
+    fn uncover(&self, name: &str) -> Result<()> {
+        self.mounts.note_obstacle(name, None);
+        self.mounts.unmount(name, true).map_err(|e| internal(&format!("unmount volume {name}"), e))
+    }
+
+    /// Returns the path from which to read the files of a volume.
+    pub fn files_of(&self, info: &VolumeInfo) -> FilesPath {
+        self.mounts.files(Path::new(&info.mountpoint))
+    }
+
+    /// Returns the reason why a volume has no mount.
+    pub fn periodic_cause(&self, name: &str) -> PeriodicCause {
+        self.unmountable(name).or_else(|| self.mounts.obstacle(name)).unwrap_or(PeriodicCause::AwaitsRestart)
     }
 
     /// Moves a volume away in one step. A new volume of the same name is then empty, even if the daemon is killed before all files are

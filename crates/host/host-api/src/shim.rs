@@ -200,6 +200,9 @@ pub struct ShimConfig {
     /// If set, the root of the host replaces the layers, and the program must be in one of these paths.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host_paths: Option<Vec<String>>,
+    /// The mounts of its volumes with a journal. `sync` and `syncfs` in the container wait for them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub synced_mounts: Vec<PathBuf>,
 }
 
 /// The user namespace of a container.

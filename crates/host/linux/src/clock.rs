@@ -4,7 +4,8 @@ use std::time::Duration;
 
 /// Returns the time since the host has booted, including the time in which it was suspended. It never jumps.
 #[allow(unsafe_code)]
-pub(crate) fn uptime() -> Duration {
+#[must_use]
+pub fn uptime() -> Duration {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: the kernel writes to the structure, which outlives the call. Each supported kernel has this clock.
     unsafe { libc::clock_gettime(libc::CLOCK_BOOTTIME, &raw mut time) };

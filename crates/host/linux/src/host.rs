@@ -114,6 +114,17 @@ pub fn unmount_below(dir: &Path) {
     }
 }
 
+/// Unmounts the volumes whose server has its directory in an exec root. They may be anywhere, such as in a project.
+pub fn unmount_volumes_of(exec_root: &Path) {
+    let mounts = skep_archive::mounts::of("self").unwrap_or_default();
+    for mount in
+        mounts.iter().filter(|mount| mount.kind == skep_archive::mounts::VOLUME_FS && mount.source.starts_with(exec_root))
+    {
+        // A mount that is already gone is fine.
+        let _ = nix::mount::umount2(&mount.point, nix::mount::MntFlags::MNT_DETACH);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

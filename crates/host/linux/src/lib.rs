@@ -12,6 +12,7 @@ mod device_filter;
 mod disk_writes;
 pub mod entry_filter;
 pub mod environment;
+pub mod file_server;
 pub mod host;
 pub mod leftovers;
 mod limits;

@@ -5,10 +5,14 @@
 //! load. Each architecture that the kernel may report (64-bit and its 32-bit counterpart) has its own table. Calls
 //! without conditions are found as ranges in a balanced tree.
 
+mod notify;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 use serde_json::{Value, json};
+
+pub(crate) use self::notify::notify_of;
 
 /// Docker's default profile.
 pub const DEFAULT_PROFILE: &str = include_str!("../data/seccomp-default.json");
@@ -238,16 +242,20 @@ fn compile_for(arches: &[Arch], profile: &str, caps: &BTreeSet<String>) -> Resul
 }
 
 /// Applies a filter to the calling thread and to those that it starts later.
-#[allow(unsafe_code)]
 pub(crate) fn load(filter: &[Insn]) -> std::io::Result<()> {
+    load_with(filter, 0).map(drop)
+}
+
+#[allow(unsafe_code)]
+fn load_with(filter: &[Insn], flags: libc::c_ulong) -> std::io::Result<libc::c_long> {
     let len = u16::try_from(filter.len()).map_err(std::io::Error::other)?;
     // SAFETY: `Insn` has the layout of `sock_filter` (u16, u8, u8, u32, repr C). The program outlives the call, which
     // copies it.
     let rc = unsafe {
         let program = libc::sock_fprog { len, filter: filter.as_ptr().cast_mut().cast() };
-        libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, 0, &raw const program)
+        libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, flags, &raw const program)
     };
-    if rc == 0 { Ok(()) } else { Err(std::io::Error::last_os_error()) }
+    if rc >= 0 { Ok(rc) } else { Err(std::io::Error::last_os_error()) }
 }
 
 /// Converts a profile to the form of the OCI configuration, for other runtimes.

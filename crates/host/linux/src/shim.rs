@@ -31,6 +31,7 @@ mod server;
 mod session;
 pub mod spawner;
 mod supervisor;
+mod syncs;
 mod targets;
 mod trees;
 mod ulimits;
@@ -152,6 +153,8 @@ fn run(bundle: &Path) -> Result<(), ShimStartError> {
         None => rootfs::prepare(&mut config, mapped.as_ref())?,
     }
     let listener = server::listen(bundle)?;
+    let mut syncs = syncs::SyncTraps::default();
+    syncs.listen(bundle, &config)?;
     let (container, init) = match launch::create(bundle, &config, shared, mapped.map(|mapped| mapped.namespace)) {
         Ok(made) => made,
         Err(e) => {
@@ -164,7 +167,7 @@ fn run(bundle: &Path) -> Result<(), ShimStartError> {
     // Frees the memory that was needed only to create the container.
     forget_creation(&mut config);
     crate::memory::trim();
-    server::ShimServer::new(bundle, config, listener, container, init).run();
+    server::ShimServer::new(bundle, config, listener, container, init, syncs).run();
     Ok(())
 }
 

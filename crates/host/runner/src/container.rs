@@ -7,6 +7,7 @@ pub(crate) use skep_types::container::TASK_LABEL;
 use skep_types::container::{ContainerConfig, CreateContainer, FileMount, HostConfig, NetworkJoin, PortMap, SERVICE_LABEL};
 use skep_types::control::Assignment;
 use skep_types::health::BUSY_LABEL;
+use skep_types::journal::JOURNAL_LABEL;
 use skep_types::spec::{ContainerSpec, PublishMode};
 
 /// Returns the container of a task. `c` is its spec with expanded placeholders.
@@ -23,6 +24,7 @@ pub(crate) fn request(assignment: &Assignment, c: &ContainerSpec) -> CreateConta
         (SERVICE_LABEL.to_owned(), task.service_name.to_string()),
     ]);
     labels.extend(spec.can_be_busy.then(|| (BUSY_LABEL.to_owned(), String::new())));
+    labels.extend(assignment.has_journal.then(|| (JOURNAL_LABEL.to_owned(), String::new())));
     let driver_opts = |id: NetworkId| {
         let of = spec.networks.iter().find(|n| n.target == id);
         of.map(|n| n.driver_opts.clone()).unwrap_or_default()

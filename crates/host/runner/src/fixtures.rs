@@ -23,6 +23,7 @@ pub(crate) fn assignment(number: u128) -> Assignment {
         probe: None,
         has_run: false,
         is_server: false,
+        has_journal: false,
     }
 }
 

@@ -15,6 +15,9 @@
 //!
 //! A daemon that stops gives up its lease, and sends a copy of the frozen files. That copy contains every write until the next grant.
 //!
+//! The same steps guard a journal: sync calls wait for the standby exactly while the containers need a lease. So none returns alone before
+//! the managers have stored that the standby is outdated.
+//!
 //! Times are readings of a clock of the own host that never jumps. The clocks of the two hosts may differ in speed by up to 20 %.
 
 use std::time::Duration;
@@ -32,6 +35,17 @@ const SILENCE: Duration = Duration::from_secs(2);
 /// Max time for which a standby waits for the last changes of a primary that still sends heartbeats. The task does not run meanwhile.
 const LAST_COPY: Duration = Duration::from_secs(30);
 
+/// The state of a primary's journal. A standby that needs none counts as working.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum JournalHealth {
+    /// The standby has acknowledged every change from before sync calls began to wait.
+    Works,
+    /// The standby receives the journal, and may lack such changes.
+    Unconfirmed,
+    /// The journal has ended or stalls, or it lacks a volume.
+    Fails,
+}
+
 /// The primary's side.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PrimaryLease {
@@ -44,6 +58,11 @@ pub struct PrimaryLease {
     /// Time of the last grant.
     granted: Option<Duration>,
     started: Duration,
+    /// End of the lease that the previous daemon may have given to containers.
+    inherited: Duration,
+    /// No container may start until the next grant.
+    is_closed: bool,
+    journal: JournalHealth,
     /// The version in the last answer, if that was a refusal.
     refused: Option<u64>,
     /// Time of the last heartbeat that was answered.
@@ -80,6 +99,9 @@ impl PrimaryLease {
             until: Duration::ZERO,
             granted: None,
             started: now,
+            inherited: now + LEASE,
+            is_closed: false,
+            journal: JournalHealth::Unconfirmed,
             refused: None,
             asked: now,
             has_copied: false,
@@ -106,7 +128,7 @@ impl PrimaryLease {
     #[must_use]
     pub fn limit(&self) -> Option<Duration> {
         let is_free = self.step == StandbyStep::Outdated && self.version > self.promised;
-        (!is_free).then_some(if self.is_released { Duration::ZERO } else { self.until })
+        (!is_free).then_some(if self.is_released || self.is_closed { Duration::ZERO } else { self.until })
     }
 
     /// True if containers need a lease, and this daemon has none for them.
@@ -123,8 +145,34 @@ impl PrimaryLease {
         (self.asked, self.heard) = (sent, Some(now));
         match answer {
             LeaseAnswer::Granted if self.is_released => {}
-            LeaseAnswer::Granted => (self.until, self.granted, self.refused) = (self.until.max(sent + LEASE), Some(now), None),
+            LeaseAnswer::Granted => {
+                (self.until, self.granted) = (self.until.max(sent + LEASE), Some(now));
+                (self.refused, self.is_closed) = (None, false);
+            }
             LeaseAnswer::Refused(version) => self.refused = Some(version),
+        }
+    }
+
+    /// Notes the state of the journal. It must have been read after the last [`promise`](Self::promise).
+    pub fn note_journal(&mut self, health: JournalHealth) {
+        self.journal = health;
+    }
+
+    /// True if the last answer was a refusal.
+    #[must_use]
+    pub fn was_refused(&self) -> bool {
+        self.refused.is_some()
+    }
+
+    /// Lets no further container start, if the standby refuses the lease.
+    pub fn close(&mut self) {
+        self.is_closed = self.was_refused() && self.limit().is_some();
+    }
+
+    /// Ends the lease early, because no container has used the volumes since [`close`](Self::close).
+    pub fn vacate(&mut self) {
+        if self.is_closed {
+            (self.until, self.inherited) = (Duration::ZERO, Duration::ZERO);
         }
     }
 
@@ -171,21 +219,20 @@ impl PrimaryLease {
     /// Returns the version for [`promise`](Self::promise) if the standby can become current. A manual one needs no promise.
     #[must_use]
     pub fn next_promise(&self, is_manual: bool, now: Duration) -> Option<u64> {
-        let stays_free = is_manual || self.is_released || self.has_given_up;
+        let stays_free = is_manual || self.is_released || self.has_given_up || self.journal == JournalHealth::Fails;
         (self.limit().is_none() && self.has_copied && self.is_answered(now) && !stays_free).then_some(self.version)
     }
 
     /// Returns to the lease. The version must be on disk, because the managers may act on the request after this node has restarted.
     pub fn promise(&mut self, version: u64) {
-        self.promised = self.promised.max(version);
+        (self.promised, self.journal) = (self.promised.max(version), JournalHealth::Unconfirmed);
     }
 
     /// Returns a value if the containers get no further lease. A copy that begins now contains all changes.
     #[must_use]
     pub fn last_copy(&self, now: Duration) -> Option<LastCopy> {
         self.limit()?;
-        // The containers may still have a lease of the previous daemon.
-        let until = self.until.max(self.started + LEASE);
+        let until = self.until.max(self.inherited);
         let is_last = self.is_released || (self.refused.is_some() && until <= now);
         is_last.then_some(LastCopy { refused: self.refused, is_released: self.is_released, until })
     }
@@ -210,10 +257,12 @@ impl PrimaryLease {
         let is_handing_over =
             self.refused >= Some(self.version) && self.heard.is_some_and(|heard| now.saturating_sub(heard) < LEASE);
         let is_silent = now.saturating_sub(self.granted.unwrap_or(self.started)) >= SILENCE;
-        if self.has_given_up || (is_silent && !is_handing_over && !self.is_released) {
+        let has_failed = self.has_given_up || self.journal == JournalHealth::Fails;
+        if has_failed || (is_silent && !is_handing_over && !self.is_released) {
             return Some(StepRequest::MarkOutdated);
         }
-        (self.step == StandbyStep::Outdated && is_enforced && self.is_answered(now)).then_some(StepRequest::MarkCurrent)
+        let is_prepared = is_enforced && self.journal == JournalHealth::Works;
+        (self.step == StandbyStep::Outdated && is_prepared && self.is_answered(now)).then_some(StepRequest::MarkCurrent)
     }
 }
 
@@ -224,6 +273,8 @@ pub struct StandbyLease {
     version: u64,
     /// Time of the last grant. After a restart, the previous daemon may have granted one just before.
     granted: Duration,
+    /// The last grant is one of this daemon.
+    has_granted: bool,
     /// Time of the last heartbeat.
     heard: Option<Duration>,
     /// The primary has sent a copy after the end of its lease, and has got no other one.
@@ -236,7 +287,15 @@ impl StandbyLease {
     /// Creates the state from the values on disk.
     #[must_use]
     pub fn new(step: StandbyStep, version: u64, now: Duration) -> Self {
-        Self { step, version, granted: now, heard: None, has_last_copy: false, is_bound: step == StandbyStep::Current }
+        Self {
+            step,
+            version,
+            granted: now,
+            has_granted: false,
+            heard: None,
+            has_last_copy: false,
+            is_bound: step == StandbyStep::Current,
+        }
     }
 
     /// Takes over the state of the managers, unless it is older than the known one. It must be on disk, so that a restarted daemon
@@ -263,6 +322,18 @@ impl StandbyLease {
         self.heard.is_none().then(|| now.saturating_sub(self.granted))
     }
 
+    /// Returns the time since the last heartbeat that this daemon has granted.
+    #[must_use]
+    pub fn since_heartbeat(&self, now: Duration) -> Option<Duration> {
+        self.has_granted.then(|| now.saturating_sub(self.granted))
+    }
+
+    /// True if the primary has just renewed its lease.
+    #[must_use]
+    pub fn is_in_use(&self, now: Duration) -> bool {
+        self.since_heartbeat(now).is_some_and(|time| time < 2 * HEARTBEAT)
+    }
+
     /// Answers a heartbeat.
     pub fn heartbeat(&mut self, now: Duration) -> LeaseAnswer {
         self.heard = Some(now);
@@ -271,6 +342,7 @@ impl StandbyLease {
         }
         // Each grant has another time, because that identifies it.
         (self.granted, self.has_last_copy) = (now.max(self.granted + Duration::from_nanos(1)), false);
+        self.has_granted = true;
         LeaseAnswer::Granted
     }
 
@@ -303,9 +375,11 @@ impl StandbyLease {
     pub fn request(&self, has_copy: bool, now: Duration) -> Option<StepRequest> {
         match self.step {
             StandbyStep::Current | StandbyStep::TakingOver if !has_copy => Some(StepRequest::MarkOutdated),
+            // The primary sends its last copy only when no container can continue without another grant.
+            StandbyStep::TakingOver if self.has_last_copy => Some(StepRequest::TakeOver),
             StandbyStep::TakingOver => {
                 let is_silent = self.heard.is_none_or(|heard| now.saturating_sub(heard) >= SILENCE);
-                let wait = if self.has_last_copy || is_silent { WAIT } else { WAIT + LAST_COPY };
+                let wait = if is_silent { WAIT } else { WAIT + LAST_COPY };
                 (now >= self.granted + wait).then_some(StepRequest::TakeOver)
             }
             _ => None,
@@ -331,6 +405,10 @@ mod tests {
         assert_eq!((primary.next_promise(false, at(2)), primary.request(true, at(2))), (Some(1), None));
         primary.promise(1);
         assert_eq!(primary.limit(), Some(at(6)), "the lease counts from the heartbeat");
+        assert_eq!(primary.request(true, at(2)), None, "the journal may lack changes from before the promise");
+        primary.note_journal(JournalHealth::Fails);
+        assert_eq!(primary.request(true, at(2)), Some(StepRequest::MarkOutdated));
+        primary.note_journal(JournalHealth::Works);
         assert_eq!((primary.request(false, at(2)), primary.request(true, at(2))), (None, Some(StepRequest::MarkCurrent)));
         assert_eq!(primary.request(true, at(4)), Some(StepRequest::MarkOutdated));
         // The managers may still act on the first request.

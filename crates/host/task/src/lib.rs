@@ -30,6 +30,7 @@
 #![deny(unsafe_code)]
 
 pub mod freeze;
+pub mod journal;
 pub mod lease;
 
 use serde::{Deserialize, Serialize};

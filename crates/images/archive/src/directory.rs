@@ -20,7 +20,7 @@ use rustix::fs::{
 use rustix::io::Errno;
 use rustix::process::geteuid;
 
-pub use self::contents::Access;
+pub use self::contents::{Access, BIRTH_ATTRIBUTE};
 use crate::root::{names, open_entry, open_plain, open_root, os, reopen};
 
 /// Max symlinks in a path, as in the kernel.

@@ -59,7 +59,7 @@ pub use compression::{Compression, decompress, decompress_within};
 #[cfg(target_os = "linux")]
 pub use copy::{ChangeMode, TreeCopyOptions, copy_contents, copy_file, make_dirs, resolve};
 #[cfg(target_os = "linux")]
-pub use directory::{Access, Directory};
+pub use directory::{Access, BIRTH_ATTRIBUTE, Directory};
 #[cfg(target_os = "linux")]
 pub use fingerprint::Fingerprint;
 #[cfg(target_os = "linux")]

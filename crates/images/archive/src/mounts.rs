@@ -11,6 +11,11 @@ use procfs_core::process::{MountInfo, MountOptFields};
 /// The kernel's escapes in paths. The backslash is last, so that it begins no further escape.
 const ESCAPES: [(&str, &str); 4] = [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")];
 
+/// Type of the mount of a volume with a journal. Its source is the directory of its server.
+pub const VOLUME_FS: &str = "fuse.skep";
+/// Setting this extended attribute of such a mount has the effect that `syncfs` should have. The kernel does not pass that call on.
+pub const SYNC_ATTRIBUTE: &str = "trusted.skep.sync";
+
 /// A mount in the namespace of a process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MountEntry {
@@ -22,6 +27,8 @@ pub struct MountEntry {
     pub point: PathBuf,
     /// Type of the file system, such as `ext4`.
     pub kind: String,
+    /// Its source, such as a device.
+    pub source: PathBuf,
     /// Options of the file system, such as `rw` and `name=systemd`.
     pub options: BTreeSet<String>,
     /// True if mounts below it propagate to its peers and back.
@@ -48,6 +55,7 @@ pub fn parse(table: &[u8]) -> Vec<MountEntry> {
         root: path(&info.root),
         point: path(&info.mount_point.to_string_lossy()),
         kind: info.fs_type,
+        source: path(&info.mount_source.unwrap_or_default()),
         options: info.super_options.into_iter().map(option).collect(),
         is_shared: info.opt_fields.iter().any(|field| matches!(field, MountOptFields::Shared(_))),
         is_slave: info.opt_fields.iter().any(|field| matches!(field, MountOptFields::Master(_))),
@@ -97,6 +105,7 @@ mod tests {
             root: "/a".into(),
             point: "/b".into(),
             kind: "cgroup".to_owned(),
+            source: PathBuf::new(),
             options: ["rw", "name=systemd"].map(str::to_owned).into(),
             is_shared: false,
             is_slave: true,

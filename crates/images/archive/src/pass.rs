@@ -21,7 +21,8 @@ pub use frame::{Frame, FrameOutput, NOTHING};
 pub use list::{
     BlockHash, Digest, Entry, FileList, HOLE, Kind, MAX_BLOCKS, MAX_FILES, block_size, count, hash, is_changed, removed,
 };
-pub use receive::TreeReceiver;
+pub use receive::{TreeReceiver, create_entry, update_entry};
+pub use scan::{describe_entry, open_path};
 pub use send::{OpenPass, TreeSender};
 pub use written::{DirectWriters, DiskWrites, Extent, GRAIN, Inode, SETTLING, WORDS, Written};
 

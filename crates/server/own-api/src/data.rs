@@ -37,6 +37,7 @@ pub struct DataProblem {
     pub object: String,
     /// `holder-away`, `files-missing`, `no-backup`, `first-backup`, `backup-failed`, `backup-unusable`, `backup-overdue`,
     /// `backup-on-holder`, `backup-unconfirmed`, `backup-warning`, `no-standby`, `standby-failed`, `standby-late`, `standby-outdated`,
+    /// `standby-periodic`,
     /// `standby-closed`, `standby-unfit`, `standby-blocked`, `directory-changed`, `bind-mount`, `anonymous-volume` or
     /// `volume-per-node`.
     pub reason: String,

@@ -12,6 +12,7 @@ use skep_engine::volumes::VolumeStore;
 use skep_engine_api::{Result, SwarmVolumes, VolumeLink};
 use skep_node::{NodeVolumeLink, SwarmNode};
 use skep_types::NodeId;
+use skep_types::journal::{JournalPeer, JournalStream};
 use skep_types::moving::{PassHeader, VolumeOrder, VolumeReport};
 use skep_types::volume_call::{VolumeAnswer, VolumeCall};
 use skep_volume_data::moving::VolumeMoves;
@@ -37,6 +38,10 @@ impl MovingVolumes for HostedVolumes {
 
     async fn call(&self, from: NodeId, call: VolumeCall) -> Result<VolumeAnswer> {
         self.0.answer(from, call).await
+    }
+
+    fn receive_journals(&self, from: NodeId, stream: Box<dyn JournalStream>) {
+        self.0.standbys.receive_journals(from, stream);
     }
 
     fn has_standbys(&self) -> bool {
@@ -78,6 +83,10 @@ impl VolumeLink for LinkedVolumes {
 
     async fn call(&self, call: VolumeCall) -> Result<VolumeAnswer> {
         self.0.call(call).await
+    }
+
+    fn journal_peer(&self) -> JournalPeer {
+        self.0.journal_peer()
     }
 }
 

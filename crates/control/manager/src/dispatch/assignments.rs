@@ -138,6 +138,7 @@ fn assignment(store: &Store, t: &Task) -> Option<Assignment> {
         probe: skep_plan::deploy::probe(store, t).cloned().map(Box::new),
         has_run: spec.image_pin.is_none() && spec.container.image.contains('@') && has_run(store, t),
         is_server: service.is_some_and(|s| hosts::has_host(&s.spec) || skep_options::scales_to_zero(&s.spec.labels)),
+        has_journal: service.is_some_and(|s| skep_plan::standby::wants_journal(store, s)),
     })
 }
 

@@ -16,7 +16,9 @@ use crate::volume::{self, User, is_returning};
 /// Returns the next standby that takes over from a node that is down.
 pub(super) fn next_failover(store: &Store) -> Option<(SetId, Standby)> {
     let is_due = |standby: &Standby| {
-        standby.step == StandbyStep::Current && store.node(standby.primary).is_some_and(|node| node.state == NodeState::Down)
+        standby.step == StandbyStep::Current
+            && store.node(standby.primary).is_some_and(|node| node.state == NodeState::Down)
+            && !standby::needs_consent(store, standby)
     };
     let (set, standby) =
         store.standbys().find(|(set, standby)| is_due(standby) && standby::is_prepared(store, set, standby))?;

@@ -169,8 +169,7 @@ impl Waiting<'_> {
         // The former files of such a node may be all that is left of these changes.
         let has_lost_changes = |node: &Node| {
             let mut failovers = volumes.iter().filter_map(|name| self.store.set_of(name)).flat_map(|set| &set.failovers);
-            may_have_files(node, &volumes)
-                && failovers.any(|failover| failover.from == node.id && !failover.copy.missing.is_zero())
+            may_have_files(node, &volumes) && failovers.any(|failover| failover.from == node.id && failover.may_have_lost())
         };
         let mut found = Vec::new();
         match target {

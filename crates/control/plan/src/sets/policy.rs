@@ -19,7 +19,7 @@ pub(crate) fn resolve(store: &Store, set: &VolumeSet, users: &Users) -> Option<C
         .or_else(|| set.policy.clone().filter(|policy| is_only_copy || !is_withdrawn(store, set, users, policy)))
 }
 
-/// Returns the policy that suits all users: the shortest interval, so that none loses more than it was told, and the lowest limits among
+/// Returns the policy that suits all users: the strongest mode and the shortest interval, so that none loses more than it was told, and the lowest limits among
 /// those that have the label.
 fn requested(store: &Store, users: &Users) -> Option<CopyPolicy> {
     let services = || users.requesting().map(|user| &*user.service);
@@ -28,9 +28,10 @@ fn requested(store: &Store, users: &Users) -> Option<CopyPolicy> {
     let interval = all().map(|(_, own)| own.times.interval).min()?;
     let (_, frozen) = all().min_by_key(|(service, own)| (lacks(service, FREEZE), own.times.freeze))?;
     let (_, aged) = all().min_by_key(|(service, own)| (lacks(service, MAX_AGE), own.max_age))?;
+    let mode = all().map(|(_, own)| own.mode).max()?;
     let constraints = &services().next()?.spec.task.placement.constraints;
     Some(CopyPolicy {
-        settings: StandbySettings { times: CopyTimes { interval, ..frozen.times }, max_age: aged.max_age },
+        settings: StandbySettings { times: CopyTimes { interval, ..frozen.times }, max_age: aged.max_age, mode },
         services: services().map(|service| service.spec.name.clone()).collect(),
         constraints: constraints.iter().filter(|one| !Placement::names_node(one)).cloned().collect(),
         is_given: !services().any(|service| is_requested(&service.spec.labels)),

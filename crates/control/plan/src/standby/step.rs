@@ -51,10 +51,12 @@ pub struct StandbyFacts<'a> {
     pub of_standby: Option<&'a StandbyReport>,
     /// Max age of a copy for a takeover that no user has ordered.
     pub max_age: Duration,
+    /// True if a copy that is not the last one may lack commits, and no user has accepted that.
+    pub needs_consent: bool,
 }
 
 /// Decision about a standby.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StandbyVerdict {
     /// Nothing changes.
     Stay,
@@ -62,6 +64,10 @@ pub enum StandbyVerdict {
     AwaitsBoot,
     /// The standby could take over, but its copy is too old.
     TooOld,
+    /// The standby could take over, but its copy may lack commits.
+    NeedsConsent,
+    /// The standby becomes current. The sync calls of these volumes wait for it.
+    Promised(Vec<String>),
     /// A step begins, with a new version.
     Enter(StandbyStep),
     /// The task runs on the node with the copy from now on.
@@ -93,7 +99,10 @@ pub fn judge_standby(standby: &Standby, facts: &StandbyFacts<'_>) -> StandbyVerd
         _ if [of_primary, of_standby].contains(&Some(StepRequest::MarkOutdated)) => {
             StandbyVerdict::Enter(StandbyStep::Outdated)
         }
-        StandbyStep::Outdated if of_primary == Some(StepRequest::MarkCurrent) => StandbyVerdict::Enter(StandbyStep::Current),
+        StandbyStep::Outdated if of_primary == Some(StepRequest::MarkCurrent) => {
+            let is_promised = |name: &&String| current[0].is_some_and(|report| report.synchronous.contains(name));
+            StandbyVerdict::Promised(standby.volumes.iter().filter(is_promised).cloned().collect())
+        }
         StandbyStep::Outdated if standby.is_manual && facts.is_manual && has_new_copy && !facts.is_down => {
             StandbyVerdict::Enter(StandbyStep::Current)
         }
@@ -113,7 +122,14 @@ pub fn judge_standby(standby: &Standby, facts: &StandbyFacts<'_>) -> StandbyVerd
         StandbyStep::TakingOver if is_back => StandbyVerdict::Enter(StandbyStep::Current),
         StandbyStep::TakingOver if is_leaving && !facts.can_run => StandbyVerdict::Enter(StandbyStep::Current),
         StandbyStep::TakingOver if is_leaving && copy.is_none_or(|copy| !copy.missing.is_zero()) => StandbyVerdict::Stay,
+        // Its disk has every commit, so neither its age nor a primary that is still booting matters.
+        StandbyStep::TakingOver if of_standby == Some(StepRequest::TakeOver) && standby.is_in_sync() => {
+            StandbyVerdict::Enter(StandbyStep::Installing)
+        }
         StandbyStep::TakingOver if of_standby == Some(StepRequest::TakeOver) => {
+            if facts.needs_consent && standby.accepted_age.is_none() && copy.is_some_and(|copy| !copy.missing.is_zero()) {
+                return StandbyVerdict::NeedsConsent;
+            }
             let limit = standby.accepted_age.unwrap_or(facts.max_age);
             let has_just_started = facts.of_standby.and_then(|report| report.unheard).is_some_and(|time| time < COMMON_START);
             match copy.is_some_and(|copy| copy.age <= limit) {

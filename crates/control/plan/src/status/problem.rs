@@ -58,6 +58,8 @@ pub enum Reason {
     NoStandby,
     /// The copy is incomplete, or the primary runs without a lease.
     StandbyOutdated,
+    /// A volume lacks its journal, so the standby takes over only on request.
+    StandbyPeriodic,
     /// The node with the copy is drained or paused.
     StandbyClosed,
     /// The node with the copy lacks something that the task needs.
@@ -109,6 +111,7 @@ impl Reason {
             Self::StandbyLate => "standby-late",
             Self::NoStandby => "no-standby",
             Self::StandbyOutdated => "standby-outdated",
+            Self::StandbyPeriodic => "standby-periodic",
             Self::StandbyClosed => "standby-closed",
             Self::StandbyUnfit => "standby-unfit",
             Self::StandbyBlocked => "standby-blocked",

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use skep_options::standby::{COPIES, interval, is_wanted, span};
+use skep_options::standby::{COPIES, INTERVAL, interval, is_wanted, span};
 use skep_state::Store;
+use skep_types::history::STACK_LABEL;
+use skep_types::journal::PeriodicCause;
 use skep_types::object::{NodeState, Service, TaskState};
 use skep_types::spec::Availability;
 use skep_types::standby::{Standby, StandbyStep};
@@ -13,7 +15,7 @@ use super::{Problem, Reason};
 use crate::moving::desired_task;
 use crate::placement::{lack_of_room, lasting_refusal};
 use crate::sets::Users;
-use crate::standby::{ends_quorum, is_moving, manual_cause, may_keep, needs_node, obstacle};
+use crate::standby::{ends_quorum, is_moving, manual_cause, may_keep, needs_consent, needs_node, obstacle};
 use crate::volume;
 
 /// The standbys that a service should have.
@@ -143,6 +145,9 @@ fn with_standby(store: &Store, service: &Service, standby: Standby) -> SlotStatu
         );
         Problem::new(&task, Reason::DirectoryChanged, text).with_alert(true)
     }));
+    if !standby.is_manual && needs_consent(store, &standby) {
+        problems.extend(of_periodic(store, service, &task, &standby));
+    }
     match &obstacle {
         _ if standby.is_manual => {}
         Some(obstacle) => problems.push(of_node(store, service, &task, &standby, obstacle)),
@@ -176,6 +181,35 @@ fn of_copy(store: &Store, task: &str, standby: &Standby) -> Option<Problem> {
     };
     let is_first_copy = reason == Reason::StandbyOutdated && standby.version <= 1;
     Some(Problem::new(task, reason, text).with_alert(!is_first_copy))
+}
+
+/// Returns the reason why a volume has no journal, in words that follow its name.
+#[must_use]
+pub fn periodic_cause(cause: &PeriodicCause) -> String {
+    match cause {
+        PeriodicCause::File => "is a single file".to_owned(),
+        PeriodicCause::SharedDirectory => "is the directory of a project or of the host".to_owned(),
+        PeriodicCause::AwaitsRestart => "gets its journal when its containers next start".to_owned(),
+        PeriodicCause::MountFailed(error) => format!("could not be mounted ({error})"),
+    }
+}
+
+/// Describes a standby that needs the consent of a user.
+fn of_periodic(store: &Store, service: &Service, task: &str, standby: &Standby) -> Option<Problem> {
+    let ((volume, cause), node) = (standby.at_risk().next()?, store.node_name(standby.node));
+    let why = format!("{volume} {}{}", periodic_cause(cause), if cause.is_static() { ", and has changed" } else { "" });
+    let text = format!("the standby on {node} takes over only with skep volume use, because it could lack commits: {why}");
+    let is_shared = volume::users(store, volume).iter().map(|user| user.tasks(store).count()).sum::<usize>() > 1;
+    let remedy = match service.spec.labels.get(STACK_LABEL) {
+        _ if cause.is_static() => {
+            format!("keep its data in a directory of their own, or accept the loss with the label {INTERVAL}=1m")
+        }
+        // The volume must be without any container for a moment.
+        Some(stack) if is_shared => format!("skep stack stop {stack}, then skep stack start {stack}"),
+        _ if is_shared => format!("scale the services that use {volume} to 0 and back"),
+        _ => format!("skep service update --force {}", service.spec.name),
+    };
+    Some(Problem::new(task, Reason::StandbyPeriodic, text).with_remedy(remedy).with_alert(true))
 }
 
 /// Describes the obstacle of a standby. A node that is down has its own alert, and one that a user has closed needs none.

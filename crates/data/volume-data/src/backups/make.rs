@@ -63,13 +63,14 @@ pub(super) struct Making {
 /// The backup of one tree between its passes.
 struct TreeCopy<'a> {
     tree: &'a Tree,
+    files: skep_engine::volumes::FilesPath,
     sender: TreeSender,
     writer: BackupWriter<'a>,
 }
 
 impl TreeCopy<'_> {
     fn pass(&mut self) -> io::Result<()> {
-        self.sender = self.sender.pass(&self.tree.at, &mut self.writer)?;
+        self.sender = self.sender.pass(&self.files, &mut self.writer)?;
         Ok(())
     }
 }
@@ -123,7 +124,7 @@ impl Making {
         let is_own = self.trees.iter().try_for_each(|tree| self.engine.volumes.require_own_directory(&tree.name));
         is_own.map_err(|error| io::Error::other(error.message))?;
         let (mut verified, mut damaged) = (Vec::new(), Vec::new());
-        for TreeCopy { tree, sender, writer } in copies {
+        for TreeCopy { tree, sender, writer, .. } in copies {
             let others = self.trees.iter().filter(|other| other.name != tree.name);
             let partners = others.map(|other| (other.name.clone(), origin_text(other.origin))).collect();
             damaged.push(writer.damaged_packs().len() as u64);
@@ -167,10 +168,11 @@ impl Making {
     }
 
     fn begin<'a>(&'a self, storage: &'a Arc<dyn Storage>) -> io::Result<Vec<TreeCopy<'a>>> {
-        let sizes = self.trees.iter().map(|tree| skep_archive::size(&tree.at)).collect::<io::Result<Vec<_>>>()?;
+        let paths = Vec::from_iter(self.trees.iter().map(|tree| self.engine.volumes.mounts.files(&tree.at)));
+        let sizes = paths.iter().map(|files| skep_archive::size(files)).collect::<io::Result<Vec<_>>>()?;
         let _ = self.total.set(sizes.iter().sum());
         let mut copies = Vec::new();
-        for (tree, size) in self.trees.iter().zip(sizes) {
+        for ((tree, files), size) in self.trees.iter().zip(paths).zip(sizes) {
             let key = super::key(storage, &tree.name, &self.target)?;
             let writer = BackupWriter::begin(storage, &tree.name, key, &self.writer, Arc::clone(&self.counters))?;
             for pack in writer.damaged_packs() {
@@ -179,9 +181,9 @@ impl Making {
             let mut sender = TreeSender::new(writer.block_size(size));
             // Other trees do not change.
             if self.engine.volumes.get(&tree.name).is_ok() {
-                sender = self.engine.watch_writes(sender, &tree.at);
+                sender = self.engine.watch_writes(sender, &files);
             }
-            copies.push(TreeCopy { tree, sender, writer });
+            copies.push(TreeCopy { tree, files, sender, writer });
         }
         Ok(copies)
     }

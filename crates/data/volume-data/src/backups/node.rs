@@ -262,6 +262,10 @@ mod tests {
 
     #[async_trait]
     impl VolumeLink for Link {
+        fn journal_peer(&self) -> skep_types::journal::JournalPeer {
+            unreachable!("backups have no journal")
+        }
+
         async fn send(&self, _: PassHeader, _: mpsc::Receiver<Vec<u8>>) -> Result<Option<Vec<u8>>> {
             Ok(None)
         }

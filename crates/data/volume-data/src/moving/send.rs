@@ -2,13 +2,13 @@
 
 use std::io::Write;
 use std::net::Ipv4Addr;
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use skep_archive::pass::{TreeSender, block_size};
 use skep_engine::Engine;
 use skep_engine::error::{Code, EngineError, Result, conflict, internal};
+use skep_engine::volumes::FilesPath;
 use skep_engine_api::SwarmVolumes;
 use skep_types::moving::{OrderState, PassGoal, PassHeader, VolumeReport};
 use skep_types::sync::lock;
@@ -127,7 +127,7 @@ impl Outgoing {
         let name = &self.volumes[index];
         engine.volumes.require_own_directory(name)?;
         let volume = engine.volumes.get(name)?;
-        let at = PathBuf::from(volume.mountpoint);
+        let at = engine.volumes.files_of(&volume);
         let labels = if is_last { volume.labels } else { Default::default() };
         let known = lock(&self.progress).senders[index].clone();
         let mut sender = match known {
@@ -154,7 +154,7 @@ impl Outgoing {
 }
 
 /// Returns a sender for a target without files.
-async fn begin(engine: &Arc<Engine>, at: PathBuf, name: &str) -> Result<Arc<TreeSender>> {
+async fn begin(engine: &Arc<Engine>, at: FilesPath, name: &str) -> Result<Arc<TreeSender>> {
     let engine = Arc::clone(engine);
     let operation = format!("measure volume {name}");
     let begin = move || {

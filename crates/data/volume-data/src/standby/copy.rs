@@ -2,18 +2,23 @@
 //!
 //! Passes while the containers run are a mixture of moments, so they wait in files. A commit decides to use them: it is one write of
 //! `copy.json`. They are then applied one after the other, and the one that a crash has interrupted is applied again. Only the first copy
-//! is written directly, because there is nothing to protect yet.
+//! is written directly, because there is nothing to protect yet. A commit can name a journal, which then continues some of the volumes.
 
-use std::collections::BTreeMap;
+mod journals;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read, Seek};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use skep_archive::pass::{Digest, Frame, FrameOutput, TreeReceiver, block_size};
+use skep_archive::pass::{BlockHash, Digest, Entry, Frame, FrameOutput, Kind, TreeReceiver, block_size, hash};
 use skep_engine::files::{read_json, write_json};
 use skep_types::Time;
+use skep_types::journal::JournalMark;
 use skep_types::volume_call::MAX_PIECE;
+
+pub(super) use self::journals::Journals;
 
 const RECORD_FILE: &str = "copy.json";
 const PASSES: &str = "passes";
@@ -21,12 +26,21 @@ const PASSES: &str = "passes";
 const MAX_WAITING: usize = 32;
 
 /// The content of [`RECORD_FILE`], which exists while the copy is complete.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct CopyRecord {
     /// Time at which the primary had these files.
     time: Time,
     /// Passes with a lower number belong to the copy.
     committed: u64,
+    /// The journal that continues the copy.
+    #[serde(default)]
+    journal: Option<JournalMark>,
+    /// The hashes of the contents in the first periodic copy of each volume.
+    #[serde(default)]
+    first: BTreeMap<String, BlockHash>,
+    /// The volumes in which a later one has differed.
+    #[serde(default)]
+    changed: BTreeSet<String>,
 }
 
 /// Returns the time of the complete copy in the directory of a standby.
@@ -56,6 +70,8 @@ struct CopiedTree {
     head: Option<Digest>,
     /// The list while the primary reads it.
     list: Vec<u8>,
+    /// Bytes in its files when its journal began, or when they were last measured.
+    size: Option<u64>,
 }
 
 /// The copies of a task's volumes.
@@ -67,6 +83,7 @@ pub(super) struct VolumeCopies {
     record: Option<CopyRecord>,
     /// Number of the next pass.
     next: u64,
+    journals: Journals,
 }
 
 impl VolumeCopies {
@@ -74,17 +91,59 @@ impl VolumeCopies {
     pub(super) fn open(dir: PathBuf, names: &[String]) -> Self {
         let record: Option<CopyRecord> = read_json(&dir.join(RECORD_FILE)).ok();
         let trees = names.iter().map(|name| (name.clone(), CopiedTree::default())).collect();
-        Self { dir, names: names.to_vec(), trees, record, next: record.map_or(0, |record| record.committed) }
+        let next = record.as_ref().map_or(0, |record| record.committed);
+        let copies = Self { dir, names: names.to_vec(), trees, record, next, journals: Journals::default() };
+        // The primary may send to it at once. After an error, `apply` tries again.
+        let _ = copies.committed_journal();
+        copies
     }
 
     /// Returns the time of the complete copy.
     pub(super) fn time(&self) -> Option<Time> {
-        self.record.map(|record| record.time)
+        self.record.as_ref().map(|record| record.time)
     }
 
     /// Returns the bytes in the files of all volumes. `None` until they have been read.
     pub(super) fn size(&self) -> Option<u64> {
-        self.trees.values().try_fold(0u64, |sum, tree| Some(sum.saturating_add(tree.receiver.as_ref()?.files().size())))
+        let size = |tree: &CopiedTree| tree.receiver.as_ref().map(|receiver| receiver.files().size()).or(tree.size);
+        self.trees.values().try_fold(0u64, |sum, tree| Some(sum.saturating_add(size(tree)?)))
+    }
+
+    /// True if the content of a volume without a journal has changed since its first copy.
+    pub(super) fn has_changes(&self) -> bool {
+        self.record.iter().flat_map(|record| &record.changed).any(|name| !self.is_journaled(name))
+    }
+
+    /// Compares the volumes without a journal with their first copies.
+    pub(super) fn compare(&mut self) -> io::Result<()> {
+        let Some(mut record) = self.record.clone() else { return Ok(()) };
+        let add = |sum: BlockHash, (path, entry): (&Vec<u8>, &Entry)| match &entry.kind {
+            Kind::File { blocks, .. } => hash(&[&sum[..], path, &hash(blocks.as_flattened())].concat()),
+            _ => sum,
+        };
+        for (name, tree) in self.trees.iter().filter(|(name, _)| !self.is_journaled(name)) {
+            let Some(receiver) = tree.receiver.as_ref().filter(|_receiver| !record.changed.contains(name)) else { continue };
+            let content = receiver.files().entries.iter().fold(BlockHash::default(), add);
+            if *record.first.entry(name.clone()).or_insert(content) != content {
+                record.changed.insert(name.clone());
+            }
+        }
+        if self.record.as_ref() == Some(&record) { Ok(()) } else { self.store_record(record) }
+    }
+
+    fn store_record(&mut self, record: CopyRecord) -> io::Result<()> {
+        write_json(&self.dir.join(RECORD_FILE), &record, true)?;
+        self.record = Some(record);
+        Ok(())
+    }
+
+    /// Notes that the copy is no longer complete.
+    fn invalidate(&mut self) -> io::Result<()> {
+        fs::remove_file(self.dir.join(RECORD_FILE))?;
+        File::open(&self.dir)?.sync_all()?;
+        self.journals.end_all();
+        *self = Self { journals: self.journals(), ..Self::open(self.dir.clone(), &self.names) };
+        Ok(())
     }
 
     pub(super) fn files(&self, name: &str) -> PathBuf {
@@ -117,7 +176,7 @@ impl VolumeCopies {
     /// they are known with blocks of at least this size.
     pub(super) fn list(&mut self, name: &str, block: u64, offset: u64) -> io::Result<Vec<u8>> {
         if offset == 0 {
-            self.apply()?;
+            if self.is_journaled(name) { self.finish() } else { self.apply() }?;
             self.tree(name)?.head = None;
             self.passes()?.iter().filter(|(_, of, _)| of == name).try_for_each(|(.., path)| fs::remove_file(path))?;
             // The hashes of smaller blocks could fill the memory.
@@ -190,18 +249,25 @@ impl VolumeCopies {
         })
     }
 
-    /// Decides to use the received passes. `digests` are those of all volumes at `time`.
-    pub(super) fn commit(&mut self, time: Time, digests: &[Digest]) -> io::Result<()> {
-        let heads = self.names.iter().map(|name| self.trees.get(name).and_then(|tree| tree.head));
+    /// Decides to use the received passes. `digests` are those of the volumes at `time`, except those that the journal has continued so
+    /// far. The caller has checked [`has_journal`](Self::has_journal).
+    pub(super) fn commit(&mut self, time: Time, digests: &[Digest], journal: Option<JournalMark>) -> io::Result<()> {
+        let known = self.record.as_ref().and_then(|record| record.journal.as_ref());
+        if known.is_some_and(|known| journal.as_ref().is_none_or(|mark| (mark.id, &mark.volumes) != (known.id, &known.volumes)))
+        {
+            return Err(refused("another journal continues the copy"));
+        }
+        let passed = self.names.iter().filter(|name| !self.is_journaled(name));
+        let heads = passed.map(|name| self.trees.get(name).and_then(|tree| tree.head));
         if !heads.eq(digests.iter().copied().map(Some)) {
             return Err(refused("a pass is missing"));
         }
-        if self.record.is_some() {
+        if self.record.is_some() && !digests.is_empty() {
             self.sync_passes()?;
         }
-        let record = CopyRecord { time, committed: self.next };
-        write_json(&self.dir.join(RECORD_FILE), &record, true)?;
-        self.record = Some(record);
+        let new = self.journals.complete_new(journal.as_ref())?;
+        self.store_record(CopyRecord { time, committed: self.next, journal, ..self.record.clone().unwrap_or_default() })?;
+        self.journals.commit(new);
         Ok(())
     }
 
@@ -211,21 +277,16 @@ impl VolumeCopies {
 
     /// Applies the committed passes. If the result differs from the primary's files, the copy is no longer complete.
     pub(super) fn apply(&mut self) -> io::Result<()> {
-        let committed = self.record.map_or(0, |record| record.committed);
+        let committed = self.record.as_ref().map_or(0, |record| record.committed);
         for (_, name, path) in self.passes()?.into_iter().filter(|(number, ..)| *number < committed) {
             match self.apply_one(&name, &path) {
                 Ok(()) => fs::remove_file(&path).and_then(|()| self.sync_passes())?,
                 // The same pass can succeed later.
                 Err(e) if matches!(e.kind(), io::ErrorKind::StorageFull | io::ErrorKind::ReadOnlyFilesystem) => return Err(e),
-                Err(e) => {
-                    fs::remove_file(self.dir.join(RECORD_FILE))?;
-                    File::open(&self.dir)?.sync_all()?;
-                    *self = Self::open(self.dir.clone(), &self.names);
-                    return Err(e);
-                }
+                Err(e) => return self.invalidate().and(Err(e)),
             }
         }
-        Ok(())
+        self.follow_journal()
     }
 
     fn apply_one(&mut self, name: &str, path: &Path) -> io::Result<()> {
@@ -304,7 +365,7 @@ mod tests {
         }
 
         fn commit(&mut self, time: i64) {
-            self.copies.commit(Time(time), &[self.sender.digest()]).expect("committed");
+            self.copies.commit(Time(time), &[self.sender.digest()], None).expect("committed");
         }
 
         /// Returns the time and the digest of the files with which the standby would take over after a restart.
@@ -329,7 +390,7 @@ mod tests {
         let (_, stream) = pair.stream();
         assert!(pair.copies.receive(NAME, &mut &stream[..stream.len() / 2], u64::MAX).is_err());
         assert_eq!(pair.copies.receive(NAME, &mut stream.as_slice(), 1000).map_err(|e| e.kind()), Err(full().kind()));
-        assert!(pair.copies.commit(Time(3), &[first]).is_err());
+        assert!(pair.copies.commit(Time(3), &[first], None).is_err());
         assert_eq!(pair.takeover(), (Some(Time(1)), Some(first)));
         assert_eq!(pair.copies.receive(NAME, &mut stream.as_slice(), u64::MAX).expect("answered"), None);
         pair.resume();

@@ -17,6 +17,8 @@ use super::{Peer, Standbys};
 
 /// Time for a node to answer.
 const ANSWER: Duration = Duration::from_millis(1500);
+/// Interval at the start of a planned handover, during which the task does not run.
+const URGENT: Duration = Duration::from_millis(20);
 
 /// Sends heartbeats as long as the daemon runs. A slow node delays only its own.
 pub(super) async fn send(standbys: Arc<Standbys>) {
@@ -24,6 +26,7 @@ pub(super) async fn send(standbys: Arc<Standbys>) {
     loop {
         let primaries = standbys.primaries();
         let has_any = !primaries.is_empty();
+        let period = if primaries.iter().any(|primary| primary.awaits_refusal()) { URGENT } else { HEARTBEAT };
         let mut by_peer = BTreeMap::new();
         for primary in primaries.into_iter().filter(|primary| !primary.has_ended() && !primary.lacks_last_copy()) {
             if let Ok((peer, link)) = primary.peer() {
@@ -37,7 +40,7 @@ pub(super) async fn send(standbys: Arc<Standbys>) {
         }
         tokio::select! {
             () = standbys.has_new_primary.notified() => {}
-            () = tokio::time::sleep(standbys.around.until_next(HEARTBEAT)), if has_any => {}
+            () = tokio::time::sleep(standbys.around.until_next(period)), if has_any => {}
         }
     }
 }

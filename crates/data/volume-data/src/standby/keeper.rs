@@ -5,16 +5,17 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use skep_engine::error::{Result, conflict, internal};
+use skep_journal::JournalCopy;
 use skep_task::lease::StandbyLease;
 use skep_types::container::TASK_LABEL;
 use skep_types::moving::{ImageOrder, OrderState};
 use skep_types::standby::{CopyAge, LeaseAnswer, StandbyDuty, StandbyReport, StandbyStep, StepRequest};
 use skep_types::sync::lock;
 use skep_types::volume_call::{VolumeAnswer, VolumeRequest};
-use skep_types::{MoveId, NodeId, Time};
+use skep_types::{JournalId, MoveId, NodeId, Time};
 use tokio::sync::{mpsc, watch};
 
-use super::copy::{self, VolumeCopies};
+use super::copy::{Journals, VolumeCopies};
 use super::{StoredDuty, Surroundings};
 use crate::moving::{ImageFetch, PieceReader, RESERVE, blocking, reason_of};
 
@@ -23,6 +24,11 @@ const IMAGE_CHECK: Duration = Duration::from_secs(60);
 
 /// Time by which this node's clock may be ahead of the leader's. With more, the last write of a task can prevent the return of its volume.
 const CLOCK_ERROR: Duration = Duration::from_millis(100);
+
+/// Max time for which a daemon that stops waits until its standbys are outdated. The leader asks for reports once a second.
+const WITHDRAWAL: Duration = Duration::from_secs(3);
+/// Interval for checking that, and the time that the primary gets to learn it, too.
+const POLL: Duration = Duration::from_millis(50);
 
 /// Progress of turning the copy into volumes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,6 +51,9 @@ struct State {
     changed: Option<String>,
     /// The image of the task, and the time of the last attempt to get it.
     image: Option<(ImageOrder, Arc<ImageFetch>, Duration)>,
+    has_changes: bool,
+    /// The daemon is about to end.
+    is_withdrawn: bool,
     has_ended: bool,
 }
 
@@ -57,6 +66,7 @@ pub(super) struct Keeper {
     /// Never locked while the disk works, because heartbeats need it.
     state: Mutex<State>,
     copies: Mutex<VolumeCopies>,
+    journals: Journals,
     /// Changes when a pass that is being received must end. Its sender may have lost its power.
     turn: watch::Sender<()>,
 }
@@ -66,7 +76,8 @@ impl Keeper {
         let standby = stored.duty.standby.clone();
         let dir = around.engine.volumes.standby_dir(standby.id);
         let lease = StandbyLease::new(standby.step, standby.version, around.engine.uptime());
-        let (time, installation) = (copy::time(&dir), Installation::Waiting);
+        let copies = VolumeCopies::open(dir, &standby.volumes);
+        let (time, installation, journals) = (copies.time(), Installation::Waiting, copies.journals());
         let state = Mutex::new(State {
             stored,
             lease,
@@ -77,11 +88,39 @@ impl Keeper {
             error: None,
             changed: None,
             image: None,
+            has_changes: copies.has_changes(),
+            is_withdrawn: false,
             has_ended: false,
         });
-        let copies = Mutex::new(VolumeCopies::open(dir, &standby.volumes));
-        let turn = watch::Sender::new(());
-        Arc::new(Self { around, id: standby.id, primary: standby.primary, volumes: standby.volumes, state, copies, turn })
+        let (copies, turn) = (Mutex::new(copies), watch::Sender::new(()));
+        let (id, primary, volumes) = (standby.id, standby.primary, standby.volumes);
+        let keeper = Arc::new(Self { around, id, primary, volumes, state, copies, journals, turn });
+        let resuming = Arc::clone(&keeper);
+        // An error shows again in the next commit.
+        tokio::spawn(async move { resuming.run(|_, copies| Ok(copies.apply())).await });
+        keeper
+    }
+
+    /// Returns a journal that the primary may write.
+    pub(super) fn journal(&self, id: JournalId) -> Option<Arc<JournalCopy>> {
+        self.journals.find(id)
+    }
+
+    /// Requests that the standby becomes outdated if sync calls wait for it, and waits for that.
+    pub(super) async fn withdraw(&self) {
+        let limit = self.now() + WITHDRAWAL;
+        let is_awaited = || {
+            let state = lock(&self.state);
+            let standby = &state.stored.duty.standby;
+            standby.step == StandbyStep::Current && !standby.synchronous.is_empty() && state.lease.is_in_use(self.now())
+        };
+        if is_awaited() {
+            lock(&self.state).is_withdrawn = true;
+            while is_awaited() && self.now() < limit {
+                tokio::time::sleep(POLL).await;
+            }
+            tokio::time::sleep(POLL).await;
+        }
     }
 
     fn now(&self) -> Duration {
@@ -92,7 +131,7 @@ impl Keeper {
     pub(super) fn follow(self: &Arc<Self>, duty: StandbyDuty) {
         let (step, version) = (duty.standby.step, duty.standby.version);
         if version > lock(&self.state).stored.duty.standby.version {
-            let stored = StoredDuty { duty, promised: 0 };
+            let stored = StoredDuty { duty, promised: 0, journal: None };
             let written = stored.write(&self.around.engine.volumes);
             let mut state = lock(&self.state);
             state.error = written.as_ref().err().map(|error| error.message.clone());
@@ -134,14 +173,18 @@ impl Keeper {
 
     pub(super) fn report(&self) -> StandbyReport {
         let unrelated = self.check_names().err().map(|error| error.message);
+        let failure = self.journals.failure();
         let (state, now) = (lock(&self.state), self.now());
-        let copy = state.time.map(|time| skep_types::clock::now().since(time)).map(|age| CopyAge {
-            age,
-            missing: state.lease.missing(age, now),
-            size: state.size,
-        });
+        let standby = &state.stored.duty.standby;
+        // A primary whose journal does not arrive gives up its standby, so the copy is as new as the last sign of that primary.
+        let heard = state.lease.since_heartbeat(now).filter(|_time| standby.is_in_sync());
+        let age = state.time.map(|time| skep_types::clock::now().since(time).min(heard.unwrap_or(Duration::MAX)));
+        let copy = age.map(|age| CopyAge { age, missing: state.lease.missing(age, now), size: state.size });
+        let is_unfit =
+            (state.is_withdrawn && state.lease.is_in_use(now)) || failure.as_ref().is_some_and(|(_, differs)| *differs);
         let request = match state.installation {
             Installation::Complete => Some(StepRequest::Switch),
+            _ if is_unfit && standby.step == StandbyStep::Current => Some(StepRequest::MarkOutdated),
             _ => state.lease.request(copy.is_some(), now),
         };
         StandbyReport {
@@ -150,10 +193,11 @@ impl Keeper {
             request,
             copy,
             unheard: state.lease.unheard(now),
-            frozen: Vec::new(),
-            lacks_space: state.lacks_space,
+            lacks_space: state.lacks_space || failure.is_some_and(|(error, _)| error.kind() == io::ErrorKind::StorageFull),
+            has_changes: state.has_changes,
             changed: state.changed.clone(),
             error: state.error.clone().or(unrelated),
+            ..StandbyReport::default()
         }
     }
 
@@ -206,7 +250,8 @@ impl Keeper {
         let locked = move || {
             let mut copies = lock(&keeper.copies);
             let result = work(&keeper, &mut copies);
-            lock(&keeper.state).time = copies.time();
+            let mut state = lock(&keeper.state);
+            (state.time, state.has_changes) = (copies.time(), copies.has_changes());
             result
         };
         blocking(locked).await
@@ -215,7 +260,7 @@ impl Keeper {
     /// Rejects changes of copies that are about to be used or removed.
     fn accept_changes(&self) -> Result<()> {
         let state = lock(&self.state);
-        match state.has_ended || state.lease.step().0 == StandbyStep::Installing {
+        match state.has_ended || state.is_withdrawn || state.lease.step().0 == StandbyStep::Installing {
             true => Err(conflict("the standby accepts no more copies")),
             false => Ok(()),
         }
@@ -248,12 +293,28 @@ impl Keeper {
                 };
                 Ok(VolumeAnswer::Piece(self.work(list).await?.into()))
             }
-            VolumeRequest::Commit { age, digests, is_last_of, released } => {
+            VolumeRequest::OpenJournal(id) => {
+                let open = move |keeper: &Self, copies: &mut VolumeCopies| {
+                    keeper.accept_changes()?;
+                    copies.open_journal(id).map_err(|e| keeper.failure("begin a journal", e))
+                };
+                self.work(open).await.map(|()| VolumeAnswer::Done)
+            }
+            VolumeRequest::JournalNames(id, piece) => {
+                let add = move |keeper: &Self, copies: &mut VolumeCopies| {
+                    copies.add_names(id, &piece.0).map_err(|e| keeper.failure("store the names of a journal", e))
+                };
+                self.work(add).await.map(|()| VolumeAnswer::Done)
+            }
+            VolumeRequest::Commit { age, digests, is_last_of, released, journal } => {
                 self.accept_changes()?;
                 let time = Time(skep_types::clock::now().0.saturating_sub(i64::try_from(age.as_nanos()).unwrap_or(i64::MAX)));
                 let commit = move |keeper: &Self, copies: &mut VolumeCopies| {
                     keeper.accept_changes()?;
-                    copies.commit(time, &digests).map_err(|e| keeper.failure("store the copy", e))?;
+                    if journal.as_ref().is_some_and(|mark| !copies.has_journal(mark)) {
+                        return Ok(VolumeAnswer::Missing);
+                    }
+                    copies.commit(time, &digests, journal).map_err(|e| keeper.failure("store the copy", e))?;
                     let changed = keeper.find_change();
                     {
                         // The passes are on disk, so the copy counts from now on.
@@ -261,12 +322,12 @@ impl Keeper {
                         (state.time, state.changed) = (copies.time(), changed);
                         state.lease.copied(is_last_of, released);
                     }
-                    copies.apply().map_err(|e| keeper.failure("update the copy", e))?;
+                    copies.apply().and_then(|()| copies.compare()).map_err(|e| keeper.failure("update the copy", e))?;
                     let size = copies.size();
                     lock(&keeper.state).size = size;
-                    Ok(())
+                    Ok(VolumeAnswer::Done)
                 };
-                self.work(commit).await.map(|()| VolumeAnswer::Done)
+                self.work(commit).await
             }
         }
     }
@@ -312,7 +373,7 @@ impl Keeper {
             return Err(conflict(format!("the container {} uses a volume of the same name: stop it", user.info().name)));
         }
         self.check_names()?;
-        copies.apply().map_err(|e| self.failure("update the copy", e))?;
+        copies.finish().map_err(|e| self.failure("update the copy", e))?;
         if copies.time().is_none() {
             return Err(conflict("the copy is not complete"));
         }
@@ -323,7 +384,7 @@ impl Keeper {
     pub(super) async fn end(self: &Arc<Self>) {
         lock(&self.state).has_ended = true;
         let keep = |keeper: &Self, copies: &mut VolumeCopies| {
-            copies.apply().map_err(|e| keeper.failure("update the copy", e))?;
+            copies.finish().map_err(|e| keeper.failure("update the copy", e))?;
             let Some(time) = copies.time() else { return Ok(()) };
             let volumes = &keeper.around.engine.volumes;
             keeper.volumes.iter().try_for_each(|name| volumes.keep(keeper.id, name, &copies.files(name), time))

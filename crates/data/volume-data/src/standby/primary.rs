@@ -1,32 +1,26 @@
 //! The node that runs a task with a standby: passes the lease on to the containers, and sends copies.
 
+mod copies;
+
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use skep_engine::error::{Code, EngineError, Result};
+use skep_engine::volumes::MountDuty;
 use skep_engine_api::VolumeLink;
-use skep_task::lease::{HEARTBEAT, LEASE, PrimaryLease};
+use skep_task::lease::{HEARTBEAT, JournalHealth, LEASE, PrimaryLease};
 use skep_types::MoveId;
-use skep_types::backoff::Backoff;
+use skep_types::journal::{JournalMark, SyncRule};
 use skep_types::standby::{LeaseAnswer, StandbyDuty, StandbyReport, StandbyStep};
 use skep_types::sync::lock;
 use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 
-use super::rounds::{Freeze, Rounds};
 use super::{Peer, StoredDuty, Surroundings};
 
 /// The shims get a newer lease when less than this is left of theirs, which is every two seconds. It covers the three seconds of silence
 /// after which a node counts as down.
 const RENEWAL: Duration = Duration::from_millis(3250);
-/// Delay after the first failed copy. It doubles up to the interval of the copies, because each attempt freezes the containers.
-const RETRY: Duration = Duration::from_secs(2);
-/// Number of failures in a row from which users see the error. A single one is normal while the other daemon restarts.
-const REPORTED_FAILURES: u32 = 2;
-/// A copy is due this long before the end of the interval, in case it takes longer than the previous one.
-const MARGIN: Duration = Duration::from_secs(5);
-/// Interval at which a last copy is sent again. A standby that restarts forgets that it has one.
-const AGAIN: Duration = Duration::from_secs(10);
 /// Interval at which the start and the end of a daemon check the lease. Containers may be frozen meanwhile.
 const POLL: Duration = Duration::from_millis(20);
 
@@ -42,6 +36,10 @@ enum Handover {
 struct State {
     stored: StoredDuty,
     lease: PrimaryLease,
+    /// The journal of the last commit.
+    journal: Option<JournalMark>,
+    /// The standby is idle, and its copy has the last changes. So the volumes need no mounts.
+    is_at_rest: bool,
     /// Each container has a lease.
     is_enforced: bool,
     /// The reasons why containers get no lease, and why copies fail.
@@ -62,6 +60,8 @@ pub(super) struct Primary {
     writing: Mutex<()>,
     /// Wakes the task that sends the lease to the containers.
     renewed: Notify,
+    /// Wakes the task that sends copies.
+    is_copy_due: Notify,
     handover: watch::Sender<Handover>,
     /// The standby has ended, and no container depends on its lease any more.
     is_finished: watch::Sender<bool>,
@@ -74,13 +74,16 @@ impl Primary {
         let generations = volumes.iter().filter_map(|name| Some((name.clone(), around.engine.generation(name)?))).collect();
         let lease = stored.primary_lease(around.engine.uptime());
         let (errors, tasks) = ([None, None], Vec::new());
-        let state = State { stored, lease, is_enforced: false, errors, link: None, tasks, has_ended: false };
+        let (journal, is_at_rest) = (None, false);
+        let state =
+            State { stored, lease, journal, is_at_rest, is_enforced: false, errors, link: None, tasks, has_ended: false };
         let state = Mutex::new(state);
         let writing = Mutex::default();
-        let renewed = Notify::new();
+        let (renewed, is_copy_due) = Default::default();
         let handover = watch::Sender::new(Handover::Unrequested);
         let is_finished = watch::Sender::new(false);
-        let primary = Arc::new(Self { around, id, volumes, generations, state, writing, renewed, handover, is_finished });
+        let primary =
+            Arc::new(Self { around, id, volumes, generations, state, writing, renewed, is_copy_due, handover, is_finished });
         let tasks = [tokio::spawn(Arc::clone(&primary).enforce()), tokio::spawn(Arc::clone(&primary).send_copies())];
         primary.change(|state| state.tasks = tasks.map(|task| task.abort_handle()).into());
         primary
@@ -98,8 +101,49 @@ impl Primary {
         state.is_enforced &= limit.is_some();
         if !state.has_ended {
             self.around.engine.leases.set(self.id, &self.volumes, limit);
+            let duty = if state.is_at_rest && limit.is_none() {
+                MountDuty::default()
+            } else {
+                state.stored.mount_duty(limit.is_some())
+            };
+            self.around.engine.volumes.mounts.set_duty(self.id, duty);
         }
         self.renewed.notify_one();
+    }
+
+    /// Returns the volumes that should have a journal now.
+    fn mounted(&self, state: &State) -> Vec<String> {
+        let is_mounted = |name: &&String| self.around.engine.volumes.mounts.state(name).is_some();
+        self.volumes.iter().filter(|_name| state.stored.duty.journal_group.is_some()).filter(is_mounted).cloned().collect()
+    }
+
+    /// Gives the lease the state of the journal that was promised, or else of the one that would be.
+    fn check_journal(&self, state: &mut State) {
+        let journal = if state.lease.limit().is_some() { &state.stored.journal } else { &state.journal };
+        let (id, volumes) = journal.as_ref().map_or((None, &[][..]), |mark| (Some(mark.id), &mark.volumes[..]));
+        let running =
+            |name: &String| self.around.engine.volumes.mounts.state(name)?.journal.filter(|journal| Some(journal.id) == id);
+        let health = match volumes.iter().map(running).collect::<Option<Vec<_>>>() {
+            Some(all) if volumes != self.mounted(state) || all.iter().any(|journal| journal.is_stalled) => JournalHealth::Fails,
+            Some(all) if all.iter().all(|journal| journal.is_confirmed) => JournalHealth::Works,
+            Some(_) => JournalHealth::Unconfirmed,
+            None => JournalHealth::Fails,
+        };
+        state.lease.note_journal(health);
+    }
+
+    /// True if every volume has a journal for which sync calls wait.
+    fn is_synchronous(&self) -> bool {
+        let state = lock(&self.state);
+        state.lease.limit().is_some() && state.stored.journal.as_ref().is_some_and(|mark| mark.volumes == self.volumes)
+    }
+
+    /// True if the standby is about to refuse the lease, and this node has not heard that yet.
+    pub(super) fn awaits_refusal(&self) -> bool {
+        let state = lock(&self.state);
+        state.stored.duty.standby.step == StandbyStep::TakingOver
+            && state.lease.is_answered(self.now())
+            && !state.lease.was_refused()
     }
 
     /// Changes the stored values, and writes them to disk.
@@ -124,22 +168,36 @@ impl Primary {
         if let Err(error) = self.store(|stored| stored.duty = duty) {
             tracing::warn!(%error, service = known.service, "standbys: the next daemon needs a manager to continue");
         }
+        self.change(|state| state.is_at_rest &= state.stored.duty.standby.is_idle);
+        self.is_copy_due.notify_one();
     }
 
     pub(super) fn report(&self) -> StandbyReport {
-        let state = lock(&self.state);
-        let version = state.lease.version();
+        let mut state = lock(&self.state);
+        self.check_journal(&mut state);
+        let (version, volumes, duty) = (state.lease.version(), &self.around.engine.volumes, &state.stored.duty);
+        // A volume without a container gets its mount with the next one.
+        let is_periodic = |name: &&String| {
+            let is_used = || !self.around.engine.writers(std::slice::from_ref(name)).is_empty();
+            duty.journal_group.is_some()
+                && volumes.mounts.state(name).is_none()
+                && (volumes.unmountable(name).is_some() || is_used())
+        };
         let request = state.lease.request(state.is_enforced, self.now());
         StandbyReport {
             id: self.id,
             version,
             request,
-            copy: None,
-            unheard: None,
-            lacks_space: false,
-            changed: None,
+            synchronous: state.stored.journal.as_ref().map(|mark| mark.volumes.clone()).unwrap_or_default(),
+            periodic: self
+                .volumes
+                .iter()
+                .filter(is_periodic)
+                .map(|name| (name.clone(), volumes.periodic_cause(name)))
+                .collect(),
             frozen: if state.lease.has_expired(self.now()) { self.volumes.clone() } else { Vec::new() },
             error: state.errors.iter().flatten().next().cloned(),
+            ..StandbyReport::default()
         }
     }
 
@@ -186,6 +244,8 @@ impl Primary {
         // The end of the lease that they have.
         let mut told = Duration::ZERO;
         loop {
+            self.vacate().await;
+            engine.volumes.mounts.refresh().await;
             let mut result = self.promise();
             let (version, limit) = {
                 let lease = &lock(&self.state).lease;
@@ -213,115 +273,40 @@ impl Primary {
         }
     }
 
-    /// Returns to the lease if the standby can become current.
+    /// Ends a refused lease early if no container runs, so that a planned handover does not wait for it.
+    async fn vacate(&self) {
+        let is_unused = || self.around.engine.writers(&self.volumes).is_empty();
+        let is_due =
+            |lease: &PrimaryLease| lease.was_refused() && lease.limit().is_some() && lease.last_copy(self.now()).is_none();
+        if is_due(&lock(&self.state).lease) && is_unused() {
+            self.change(|state| state.lease.close());
+            self.around.engine.leases.wait_for_starts().await;
+            if is_unused() {
+                self.change(|state| state.lease.vacate());
+                self.is_copy_due.notify_one();
+            }
+        }
+    }
+
+    /// Returns to the lease if the standby can become current. Sync calls then wait for the journal.
     fn promise(&self) -> Result<()> {
-        let version = {
-            let state = lock(&self.state);
-            state.lease.next_promise(state.stored.duty.standby.is_manual, self.now())
+        let (version, journal) = {
+            let mut state = lock(&self.state);
+            self.check_journal(&mut state);
+            (state.lease.next_promise(state.stored.duty.standby.is_manual, self.now()), state.journal.clone())
         };
         let Some(version) = version else { return Ok(()) };
-        self.store(|stored| stored.promised = version)?;
+        self.store(|stored| (stored.promised, stored.journal) = (version, journal))?;
         self.change(|state| state.lease.promise(version));
         Ok(())
     }
 
-    /// Sends a copy at each interval, and whenever the standby needs one.
-    async fn send_copies(self: Arc<Self>) {
-        let mut rounds = Rounds::new(Arc::clone(&self.around.engine), self.id, &self.volumes);
-        while !lock(&self.state).lease.may_resume(self.now()) {
-            tokio::time::sleep(POLL).await;
-        }
-        self.around.engine.end_holds(&self.volumes).await;
-        let mut due = Duration::ZERO;
-        let mut failures = 0u32;
-        let mut known = (false, false, None);
-        let mut handover = self.handover.subscribe();
-        loop {
-            let request = async { handover.wait_for(|state| *state == Handover::Requested).await.is_ok() };
-            if tokio::time::timeout(self.around.until_next(HEARTBEAT / 2), request).await.is_ok() {
-                self.handover.send_replace(self.send_last_copy(&mut rounds).await);
-                return;
-            }
-            let began = self.now();
-            let (times, step, lease) = {
-                let state = lock(&self.state);
-                (state.stored.duty.times, state.stored.duty.standby.step, state.lease.clone())
-            };
-            let is_answered = lease.is_answered(began);
-            let is_needed = lease.needs_copy(began);
-            let last = lease.last_copy(began);
-            // The standby has returned, has become outdated, or takes over.
-            let is_new = (is_answered && !known.0) || (is_needed && !known.1) || (last.is_some() && last != known.2);
-            known = (is_answered, is_needed, last);
-            // The interval may have become shorter.
-            due = due.min(began + times.interval);
-            if (began < due && !is_new) || step == StandbyStep::Installing {
-                continue;
-            }
-            let result = async {
-                let link = self.link()?;
-                rounds.catch_up(&*link, last.is_some()).await?;
-                self.commit(&mut rounds, &*link, last.map_or(Freeze::Briefly(times), Freeze::ForGood)).await
-            };
-            let result = result.await;
-            let error = match result {
-                Ok(frozen) => {
-                    // The next copy arrives before this one is too old. The first ones take much longer than later ones.
-                    let lead = (self.now() - began + MARGIN).min(times.interval / 3);
-                    (due, failures, known.1) = (frozen + times.interval - lead, 0, false);
-                    if last.is_some() {
-                        due = due.min(self.now() + AGAIN);
-                    }
-                    self.change(|state| state.lease.copied());
-                    None
-                }
-                Err(error) => {
-                    let error = error.message;
-                    let doublings = if last.is_some() { 0 } else { failures };
-                    due = self.now() + Backoff { first: RETRY, max: times.interval }.nth(doublings);
-                    failures = failures.saturating_add(1);
-                    if failures.is_power_of_two() {
-                        tracing::warn!(
-                            volumes = self.volumes.join(", "),
-                            error,
-                            failures,
-                            "standbys: a copy failed; trying again"
-                        );
-                    }
-                    (failures >= REPORTED_FAILURES).then_some(error)
-                }
-            };
-            lock(&self.state).errors[1] = error;
-        }
-    }
-
-    async fn commit(&self, rounds: &mut Rounds, link: &dyn VolumeLink, freeze: Freeze) -> Result<Duration> {
-        rounds.commit(link, freeze, |last| lock(&self.state).lease.has_stayed_frozen(last)).await
-    }
-
-    /// Gives up the lease when few changes are left, and sends those.
-    async fn send_last_copy(&self, rounds: &mut Rounds) -> Handover {
-        for _ in 0..REPORTED_FAILURES {
-            let attempt = async {
-                let link = self.link()?;
-                let is_frozen = lock(&self.state).lease.last_copy(self.now()).is_some();
-                rounds.catch_up(&*link, is_frozen).await?;
-                self.change(|state| state.lease.release());
-                let last = lock(&self.state).lease.last_copy(self.now());
-                // Otherwise the standby has become outdated, and does not take over.
-                let Some(last) = last else { return Ok(()) };
-                self.commit(rounds, &*link, Freeze::ForGood(last)).await.map(drop)
-            };
-            match attempt.await {
-                Ok(()) => return Handover::Complete,
-                Err(error) => tracing::warn!(volumes = self.volumes.join(", "), %error, "standbys: the last copy failed"),
-            }
-        }
-        Handover::Failed
-    }
-
     /// Prepares the end of the daemon. The leader may end the standby meanwhile, after which no copy is sent and no request is answered.
     pub(super) async fn stop(&self, limit: Duration, has_containers: bool) {
+        if has_containers && self.is_synchronous() {
+            // The journal continues without a daemon, and the containers run until their lease ends.
+            return;
+        }
         let hand_over = async {
             if !self.hand_over(limit).await && has_containers {
                 self.give_up().await;
@@ -375,6 +360,10 @@ impl Primary {
             state.tasks.iter().for_each(AbortHandle::abort);
         });
         if is_replaced {
+            // A program that waits in a sync call cannot be killed.
+            let synchronous = self.volumes.clone();
+            engine.volumes.mounts.set_duty(self.id, MountDuty { kept: Vec::new(), synchronous, rule: SyncRule::Fail });
+            engine.volumes.mounts.refresh().await;
             self.generations.iter().for_each(|(volume, generation)| engine.note_takeover(volume, *generation));
             engine.leases.wait_for_starts().await;
         }
@@ -388,8 +377,13 @@ impl Primary {
             }
             if result.is_ok() {
                 engine.leases.set(self.id, &self.volumes, None);
+                engine.volumes.mounts.set_duty(self.id, MountDuty::default());
+                engine.volumes.mounts.refresh().await;
                 engine.leases.wait_for_starts().await;
                 if engine.renew_leases(&self.volumes).await.is_ok() {
+                    let journal = lock(&self.state).journal.take();
+                    super::rounds::end_journal(engine, journal).await;
+                    engine.unmount_unused().await;
                     self.is_finished.send_replace(true);
                     return;
                 }

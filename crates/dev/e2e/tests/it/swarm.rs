@@ -33,6 +33,7 @@ mod images;
 mod inside;
 mod ipv6;
 mod jobs;
+mod journal;
 mod keys;
 mod limits;
 mod logdrivers;

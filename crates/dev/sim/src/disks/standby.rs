@@ -146,12 +146,9 @@ impl Disk {
             id: *id,
             version: primary.lease.version(),
             request: primary.lease.request(true, clock),
-            copy: None,
-            unheard: None,
-            lacks_space: false,
-            changed: None,
             frozen: if primary.lease.has_expired(clock) { self.duties[id].duty.standby.volumes.clone() } else { Vec::new() },
             error: primary.error.clone(),
+            ..StandbyReport::default()
         });
         let keepers = roles.keepers.iter().map(|(id, keeper)| {
             let age = self.duties[id].copy.as_ref().map(|(_, time)| now.since(*time));
@@ -164,10 +161,9 @@ impl Disk {
                 request,
                 copy,
                 unheard: keeper.lease.unheard(clock),
-                frozen: Vec::new(),
                 lacks_space: self.is_full(),
-                changed: None,
                 error: keeper.error.clone(),
+                ..StandbyReport::default()
             }
         });
         primaries.chain(keepers).collect()
@@ -237,6 +233,8 @@ fn contact(world: &World, all: &mut AllDisks, host: usize, id: MoveId) -> Option
         own.duties.get_mut(&id)?.promised = version;
         primary.lease.promise(version);
     }
+    // These hosts make periodic copies. `crate::lease` has journals.
+    primary.lease.note_journal(skep_task::lease::JournalHealth::Works);
     Some(())
 }
 

@@ -240,6 +240,9 @@ impl Lies<'_> {
         let standbys = store.standbys().map(|(_, standby)| (standby.id, standby.version));
         for (id, version) in standbys.chain([(MoveId(7), 0)]) {
             report.standbys.push(StandbyReport {
+                synchronous: Vec::new(),
+                periodic: Default::default(),
+                has_changes: false,
                 unheard: None,
                 lacks_space: self.rng.chance(100),
                 changed: None,

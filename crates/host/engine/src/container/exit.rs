@@ -116,6 +116,9 @@ impl Engine {
         }
         self.execs.forget_unstarted(&container.id);
         drop(guard);
+        if intent != Some(Intent::Start) {
+            self.unmount_unused().await;
+        }
         self.publish_disconnected(&before).await;
         if exit.oom && !before.info.oom_killed {
             self.container_event(container, "oom", []);

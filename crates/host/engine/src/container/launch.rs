@@ -15,6 +15,7 @@ use skep_types::health::Health;
 use tokio::sync::OwnedMutexGuard;
 
 use super::driver::DriverOperation;
+use super::journals::VolumeUse;
 use super::lifecycle;
 use super::network::{DEFAULT, endpoint_infos, own_addresses, ports};
 use super::shared::SharedNetwork;
@@ -42,6 +43,7 @@ pub(super) struct CreatedContainer {
     shipper: Option<Shipper>,
     /// Other containers with the same volumes start after this one, so that they can share its mounts.
     _volumes: Vec<OwnedMutexGuard<()>>,
+    _journals: Vec<VolumeUse>,
     /// Keeps other operations from changing the container.
     _operation: OwnedMutexGuard<()>,
 }
@@ -132,6 +134,7 @@ impl Engine {
         let restarts = record.info.state == ContainerState::Restarting;
         let lender = self.lender(container, &record)?;
         record.info.ids = self.assign_ids(container, &record.info.host)?;
+        let journals = self.mount_journals(&record.info).await?;
         let sandbox = self.join_networks(container, &record).await?;
         self.mount_plugin_volumes(container, &mut record).await?;
         self.check_propagation(&record.info.mounts)?;
@@ -154,7 +157,16 @@ impl Engine {
         };
         container.attach_pending().await;
         let mounts = record.info.mounts;
-        Ok(CreatedContainer { pid, restarts, mounts, sandbox, shipper, _volumes: volumes, _operation: operation })
+        Ok(CreatedContainer {
+            pid,
+            restarts,
+            mounts,
+            sandbox,
+            shipper,
+            _volumes: volumes,
+            _journals: journals,
+            _operation: operation,
+        })
     }
 
     /// Runs the program of a created container and returns a connection to its shim. `created` is `None` if the previous daemon has
@@ -320,6 +332,7 @@ impl Engine {
             files: files::staged(&record.files),
             users: None,
             host_paths: self.host_paths(info)?,
+            synced_mounts: self.synced_mounts(info),
         };
         userns::configure(&mut shim, info, netns, &etc_dir)?;
         Ok(shim)

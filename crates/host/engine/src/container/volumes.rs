@@ -14,7 +14,7 @@ use crate::error::{Result, internal};
 /// Time limit for resolving the name of a file server.
 const RESOLVE_LIMIT: Duration = Duration::from_secs(10);
 
-fn names(mounts: &[MountPoint]) -> BTreeSet<&str> {
+pub(super) fn names(mounts: &[MountPoint]) -> BTreeSet<&str> {
     mounts.iter().filter(|m| m.kind == "volume").map(|m| m.name.as_str()).collect()
 }
 

@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use skep_task::lease::PrimaryLease;
+use skep_types::journal::{JournalMark, SyncRule};
 use skep_types::standby::StandbyDuty;
 
 use super::Leases;
 use crate::container::Container;
 use crate::error::{Result, internal};
 use crate::files::{read_json, write_json};
-use crate::volumes::VolumeStore;
+use crate::volumes::{MountDuty, VolumeStore};
 
 const DUTY_FILE: &str = "duty.json";
 
@@ -24,6 +25,9 @@ pub struct StoredDuty {
     /// For a primary: see [`PrimaryLease::promise`].
     #[serde(default)]
     pub promised: u64,
+    /// For a primary: the journal for which sync calls wait since that promise.
+    #[serde(default)]
+    pub journal: Option<JournalMark>,
 }
 
 impl StoredDuty {
@@ -38,6 +42,16 @@ impl StoredDuty {
             write_json(&dir.join(DUTY_FILE), self, true)
         };
         write().map_err(|e| internal("store the state of a standby", e))
+    }
+
+    /// Returns what a primary needs of the mounts. `is_bound` means that its containers need a lease.
+    #[must_use]
+    pub fn mount_duty(&self, is_bound: bool) -> MountDuty {
+        let StandbyDuty { standby, journal_group, .. } = &self.duty;
+        let synchronous = self.journal.as_ref().filter(|_mark| is_bound).map(|mark| mark.volumes.clone());
+        let kept = if journal_group.is_some() || synchronous.is_some() { standby.volumes.clone() } else { Vec::new() };
+        let rule = if synchronous.is_some() { SyncRule::Wait } else { SyncRule::Alone };
+        MountDuty { kept, synchronous: synchronous.unwrap_or_default(), rule }
     }
 
     /// Returns the state of a primary that has just started.
@@ -63,7 +77,9 @@ pub fn stored(volumes: &VolumeStore) -> impl Iterator<Item = (PathBuf, StoredDut
 pub(crate) fn stored_leases(volumes: &VolumeStore) -> Leases {
     let leases = Leases::default();
     for (_, stored) in stored(volumes).filter(|(_, stored)| stored.duty.is_primary) {
-        leases.set(stored.duty.standby.id, &stored.duty.standby.volumes, stored.primary_lease(Duration::ZERO).limit());
+        let (standby, limit) = (&stored.duty.standby, stored.primary_lease(Duration::ZERO).limit());
+        leases.set(standby.id, &standby.volumes, limit);
+        volumes.mounts.set_duty(standby.id, stored.mount_duty(limit.is_some()));
     }
     leases
 }

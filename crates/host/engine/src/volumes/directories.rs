@@ -19,6 +19,7 @@ use skep_archive::{Access, Directory};
 use skep_types::OriginId;
 use skep_types::container::VolumeInfo;
 use skep_types::directory::{DirectoryId, HostDirectory, belongs_to_host, is_file_volume, is_placeholder};
+use skep_types::journal::PeriodicCause;
 use skep_types::stamp::{Stamp, VolumeClaim};
 use skep_types::volume::DIRECTORY_LABEL;
 
@@ -30,6 +31,8 @@ use crate::files::{read_with_copy, write_with_copy};
 
 /// Name of the file with the directory of a volume.
 const FILE: &str = "directory.json";
+/// The files that mark the directory of a project. Shells and editors stand in it, and would write below a mount.
+const PROJECT_FILES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"];
 
 /// The directory of a volume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -141,10 +144,26 @@ impl VolumeStore {
         Ok(HostDirectory { path: path.to_owned(), id: identify(dir)?, is_on_other_disk })
     }
 
+    /// Opens the directory below the mount at the path of a volume. `None` if there is no mount.
+    fn below(&self, name: &str, path: &str) -> Option<io::Result<Directory>> {
+        let files = self.mounts.files(Path::new(path));
+        files.mounted().filter(|_volume| !is_file_volume(name)).map(|_| Directory::of_daemon(&files))
+    }
+
+    /// Returns the reason why a volume is never mounted.
+    pub fn unmountable(&self, name: &str) -> Option<PeriodicCause> {
+        let path = PathBuf::from(self.directory(name)?.directory.path);
+        if is_file_volume(name) {
+            return Some(PeriodicCause::File);
+        }
+        let is_project = PROJECT_FILES.iter().any(|file| path.join(file).exists());
+        (is_project || belongs_to_host(&path)).then_some(PeriodicCause::SharedDirectory)
+    }
+
     /// Looks at the path of a volume. `None` if its files are in the data root.
     pub(super) fn directory_state(&self, name: &str) -> Option<DirectoryState> {
         let StoredDirectory { directory, replacement } = self.directory(name)?;
-        let found = open(name, &directory.path).and_then(|dir| {
+        let found = self.below(name, &directory.path).unwrap_or_else(|| open(name, &directory.path)).and_then(|dir| {
             file_name(name, &directory.path).map(|file| dir.open_file(file)).transpose()?;
             identify(&dir)
         });
@@ -240,7 +259,7 @@ impl VolumeStore {
     pub fn adopt_directory(&self, name: &str, path: &str) -> Result<DirectoryId> {
         let failed = |e: io::Error| internal(&format!("use {path} for volume {name}"), e);
         let _turn = crate::lock(&self.replacing);
-        let dir = open_or_create(name, path).map_err(failed)?;
+        let dir = self.below(name, path).unwrap_or_else(|| open_or_create(name, path)).map_err(failed)?;
         let directory = self.locate(path, &dir).map_err(failed)?;
         let missing = match file_name(name, path).map(|file| (file, dir.open_file(file))) {
             Some((file, Err(e))) if e.kind() == io::ErrorKind::NotFound => Some(file),

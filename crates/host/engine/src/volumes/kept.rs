@@ -199,6 +199,9 @@ impl VolumeStore {
         if !info.is_plain() {
             return Err(conflict(format!("this node has a volume {name} whose options place its files elsewhere: remove it")));
         }
+        if !self.has_installed(id, name) {
+            self.uncover(name)?;
+        }
         let installed = match self.directory(name) {
             Some(_) => self.install_in_place(id, name, received),
             None => self.swap_in(id, name, received),
@@ -232,6 +235,9 @@ impl VolumeStore {
     /// # Errors
     /// When the disk reports an error.
     pub fn uninstall(&self, id: MoveId, name: &str) -> Result<()> {
+        if self.installed_by(name) == Some(id) {
+            self.uncover(name)?;
+        }
         if let Some(stamp) = self.replaced_stamp(id, name).filter(|_| self.has_installed(id, name)) {
             self.stamp(name, |_| stamp)?;
         }
@@ -270,6 +276,9 @@ impl VolumeStore {
     /// # Errors
     /// When the disk reports an error.
     pub fn retire(&self, id: MoveId, name: &str) -> Result<()> {
+        if self.find_kept(id, name).is_none() && self.directory(name).is_none() {
+            self.uncover(name)?;
+        }
         let mut volumes = crate::lock(&self.volumes);
         if self.find_kept(id, name).is_some() || self.directory(name).is_some() {
             // There may be a new volume of this name. The files in a directory stay the user's, and the volume may return to it.

@@ -60,7 +60,7 @@ impl VolumeStore {
                 return Some(VolumeFiles { stamp: Stamp { origin: id.origin(), generation: 0 }, installed: None });
             }
             Some(state) => state == DirectoryState::Intact,
-            None => info.driver() != "local" || Path::new(&info.mountpoint).exists(),
+            None => info.driver() != "local" || self.files_of(info).exists(),
         };
         exists.then(|| VolumeFiles { stamp: info.stamp, installed: self.installed_by(&info.name) })
     }
@@ -68,8 +68,8 @@ impl VolumeStore {
     /// True if a volume has files, and false if it is empty. `None` if it cannot be read.
     pub fn has_content(&self, info: &VolumeInfo) -> Option<bool> {
         match self.directory(&info.name) {
-            Some(_) => has_content(Path::new(&info.mountpoint)).ok(),
-            None => Some(std::fs::read_dir(&info.mountpoint).ok()?.next().is_some()),
+            Some(_) => has_content(&self.files_of(info)).ok(),
+            None => Some(std::fs::read_dir(&*self.files_of(info)).ok()?.next().is_some()),
         }
     }
 

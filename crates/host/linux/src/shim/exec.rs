@@ -29,6 +29,8 @@ struct ExecPlan {
     console: Option<PathBuf>,
     capabilities: Vec<String>,
     seccomp: Option<PathBuf>,
+    /// The socket for [`super::syncs`].
+    syncs: Option<PathBuf>,
     cwd: String,
     console_size: Option<(u16, u16)>,
     /// The container, if another runtime has created it.
@@ -110,6 +112,7 @@ pub(crate) fn begin(
         console: console.as_ref().map(|c| c.path.clone()),
         capabilities,
         seccomp: config.seccomp.clone(),
+        syncs: super::syncs::socket(bundle, config),
         cwd: request.cwd.clone(),
         console_size: if request.tty { request.console_size } else { None },
         external,
@@ -176,6 +179,7 @@ fn join(plan: ExecPlan) -> Result<i32, ShimStartError> {
     let directory = WorkingDirectory::new(&plan.cwd, false);
     let namespace = plan.ids.map(|ids| UserNamespace::of_process(plan.init, ids)).transpose()?;
     let workload = Workload::new(&plan.capabilities, filter, directory).sized(plan.console_size).with_orphans(plan.orphans);
+    let workload = workload.reporting_syncs(super::syncs::connect(plan.syncs.as_deref())?);
     let mut builder = ContainerBuilder::new(plan.runtime_id.clone(), SyscallType::Linux)
         .with_root_path(&plan.runtime_root)
         .map_err(|e| ShimError(chain(&e)))?

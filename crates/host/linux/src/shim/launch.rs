@@ -84,6 +84,7 @@ pub(crate) fn create(
                 .sized(size)
                 .with_mounts(late)
                 .of_host(program)
+                .reporting_syncs(super::syncs::connect(super::syncs::socket(bundle, config).as_deref())?)
                 .in_namespace(namespace),
         );
     let (streams, given) = Streams::make(config.tty, config.open_stdin)?;

@@ -16,6 +16,7 @@ use super::log::ContainerLog;
 use super::output::{blocked, is_over, pump};
 use super::revive::{self, Kept};
 use super::session::{KILLING, MAX_STDIN, ProcessSession};
+use super::syncs::SyncTraps;
 use super::{ShimError, ShimStartError, exec, executed, launch};
 use crate::cgroup;
 
@@ -59,6 +60,7 @@ pub(crate) struct ShimServer {
     /// the first one ends, nor reaps them.
     shares_pids: bool,
     fence: Fence,
+    syncs: SyncTraps,
 }
 
 /// Owner of a polled descriptor.
@@ -76,6 +78,7 @@ impl ShimServer {
         listener: UnixListener,
         container: Created,
         init: ProcessSession,
+        syncs: SyncTraps,
     ) -> Self {
         let log = config.log.clone().map(ContainerLog::open);
         let namespaces = config.spec["linux"]["namespaces"].as_array().map(Vec::as_slice).unwrap_or_default();
@@ -96,6 +99,7 @@ impl ShimServer {
             strays: false,
             shares_pids,
             fence,
+            syncs,
         }
     }
 
@@ -129,6 +133,7 @@ impl ShimServer {
             if self.started {
                 self.fence.enforce();
             }
+            self.syncs.serve(&self.config.synced_mounts);
             self.move_output();
             self.check_processes();
         }
@@ -150,6 +155,7 @@ impl ShimServer {
             sources.push(PollSource::Client(index));
             fds.push(PollFd::new(client.stream(), flags));
         }
+        fds.extend(self.syncs.sources().map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN)));
         let helpers: Vec<_> = self.pending.iter().filter_map(|pending| pending.helper.pidfd()).collect();
         let mut tick = limit;
         let mut at_most = |d: Duration| tick = Some(tick.map_or(d, |t| t.min(d)));
@@ -204,6 +210,7 @@ impl ShimServer {
         if let Ok(listener) = revive::make_dir(&self.bundle).map_err(|_| ()).and_then(|()| listen(&self.bundle).map_err(|_| ()))
         {
             self.listener = listener;
+            let _ = self.syncs.listen(&self.bundle, &self.config);
         }
     }
 

@@ -8,6 +8,7 @@ use std::collections::{HashMap, HashSet};
 use std::ffi::CString;
 use std::io::{IsTerminal, Write};
 use std::os::unix::fs::{PermissionsExt, fchown};
+use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
@@ -38,6 +39,8 @@ pub(crate) struct Workload {
     namespace: Option<Rc<UserNamespace>>,
     directory: Rc<WorkingDirectory>,
     host_program: Option<HostProgram>,
+    /// The shim, if it takes part in the calls that sync whole file systems.
+    syncs: Option<Rc<UnixDatagram>>,
 }
 
 /// Directory in which the program starts. The program's own process enters it, because the runtime library does not say which
@@ -87,6 +90,7 @@ impl Workload {
             namespace: None,
             directory: Rc::new(directory),
             host_program: None,
+            syncs: None,
         }
     }
 
@@ -116,6 +120,10 @@ impl Workload {
     /// Runs this file of the host instead of searching for the program.
     pub(super) fn of_host(self, host_program: Option<HostProgram>) -> Self {
         Self { host_program, ..self }
+    }
+
+    pub(super) fn reporting_syncs(self, shim: Option<UnixDatagram>) -> Self {
+        Self { syncs: shim.map(Rc::new), ..self }
     }
 
     /// True for the first process of a container, false for an exec.
@@ -230,6 +238,12 @@ impl Executor for Workload {
             let size = rustix::termios::Winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 };
             // The program runs even if the size cannot be set.
             let _ = rustix::termios::tcsetwinsize(rustix::stdio::stdin(), size);
+        }
+        if let Some(shim) = &self.syncs {
+            // The kernel permits only one listener, and a daemon in a sandbox may have inherited one.
+            let trapped =
+                super::syncs::trap(shim).or_else(|e| if e.raw_os_error() == Some(libc::EBUSY) { Ok(()) } else { Err(e) });
+            trapped.map_err(|e| ExecutorError::Other(format!("load the filter for sync calls: {e}")))?;
         }
         if self.orphans != Orphans::Unmanaged {
             supervisor::begin(self.orphans, || self.confine_parent(spec)).and_then(|()| self.confine())

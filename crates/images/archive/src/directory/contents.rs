@@ -3,11 +3,14 @@
 use std::io;
 use std::path::PathBuf;
 
-use rustix::fs::{AtFlags, Gid, Mode, Statx, StatxFlags, Uid, fstat, renameat, statx};
+use rustix::fs::{AtFlags, Gid, Mode, Statx, StatxFlags, Uid, fstat, getxattr, renameat, statx};
 
 use super::{Directory, set_mode, set_owner};
 use crate::remove_entry;
 use crate::root::os;
+
+/// The extended attribute in which the mount of a volume shows when a directory was created. FUSE has no field for that before Linux 6.6.
+pub const BIRTH_ATTRIBUTE: &str = "trusted.skep.born";
 
 /// The owner, the group and the mode of a directory.
 pub type Access = (u32, u32, u32);
@@ -46,7 +49,11 @@ impl Directory {
         let has_time = StatxFlags::from_bits_retain(found.stx_mask).contains(StatxFlags::BTIME);
         let seconds = u64::try_from(found.stx_btime.tv_sec).unwrap_or(0);
         let born = seconds.saturating_mul(1_000_000_000).saturating_add(found.stx_btime.tv_nsec.into());
-        Ok((found.stx_ino, if has_time { born } else { 0 }))
+        let reported = || {
+            let mut bytes = [0; 8];
+            getxattr(super::path_of(&self.fd), BIRTH_ATTRIBUTE, &mut bytes[..]).map_or(0, |_| u64::from_ne_bytes(bytes))
+        };
+        Ok((found.stx_ino, if has_time { born } else { reported() }))
     }
 
     /// Returns the path without symlinks at which the directory is now.

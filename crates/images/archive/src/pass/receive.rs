@@ -391,6 +391,34 @@ impl ReceivedPass<'_> {
     }
 }
 
+/// Creates an entry of a directory. A file or directory is empty and private until [`update_entry`].
+///
+/// # Errors
+/// `AlreadyExists` if the name is taken, and those of the disk.
+pub fn create_entry(dir: &OwnedFd, name: &OsStr, entry: &Entry) -> io::Result<()> {
+    match entry.kind {
+        Kind::Directory => Ok(mkdirat(dir, name, Mode::RWXU)?),
+        Kind::File { .. } => create_file(dir, name).map(drop),
+        Kind::Symlink(_) | Kind::Special { .. } => special(dir, name, entry, true),
+        Kind::Link(_) => Err(invalid("unknown type of file")),
+    }
+}
+
+/// Gives an entry of a directory the owner, mode and attributes of a description.
+///
+/// # Errors
+/// The entry is missing or has another type, or the disk reports an error.
+pub fn update_entry(dir: &OwnedFd, name: &OsStr, entry: &Entry) -> io::Result<()> {
+    let kind = match entry.kind {
+        Kind::Directory => FileType::Directory,
+        Kind::File { .. } => FileType::RegularFile,
+        Kind::Symlink(_) | Kind::Special { .. } => return special(dir, name, entry, false),
+        Kind::Link(_) => return Err(invalid("unknown type of file")),
+    };
+    let item = OwnedFd::from(reopen(&open_typed(dir, name, kind)?)?);
+    set_metadata(item.as_fd(), &item, entry)
+}
+
 /// Creates or changes a symlink, a pipe or a device.
 fn special(dir: &OwnedFd, name: &OsStr, entry: &Entry, is_new: bool) -> io::Result<()> {
     if let Kind::Special { kind, device } = entry.kind {

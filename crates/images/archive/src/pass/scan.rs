@@ -104,7 +104,10 @@ pub(super) fn split(path: &[u8]) -> (&[u8], &OsStr) {
 }
 
 /// Opens a path of any length below a directory. A symlink on the way is an error (`ELOOP`).
-pub(super) fn open_path(root: &OwnedFd, mut path: &[u8], flags: OFlags) -> Result<OwnedFd, Errno> {
+///
+/// # Errors
+/// Those of `openat2`.
+pub fn open_path(root: &OwnedFd, mut path: &[u8], flags: OFlags) -> Result<OwnedFd, Errno> {
     let mut dir = None;
     while path.len() > MAX_LOOKUP {
         let end = path[..MAX_LOOKUP].iter().rposition(|byte| *byte == b'/').ok_or(Errno::NAMETOOLONG)?;
@@ -117,6 +120,14 @@ pub(super) fn open_path(root: &OwnedFd, mut path: &[u8], flags: OFlags) -> Resul
 /// Adds the path to an error.
 pub(super) fn named(path: &[u8], error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{}: {error}", os(path).display()))
+}
+
+/// Describes an open entry of a tree, without the content of a file.
+///
+/// # Errors
+/// The disk reports an error.
+pub fn describe_entry(item: &OwnedFd, stat: &Stat) -> io::Result<Entry> {
+    describe(item, stat, Vec::new())
 }
 
 /// Describes an entry of a tree, opened as `O_PATH`.

@@ -109,6 +109,11 @@ impl TreeSender {
         &self.list
     }
 
+    /// Returns the paths that the receiver has, each with its description and the file from which it was read.
+    pub fn inodes(&self) -> impl Iterator<Item = (&[u8], &Entry, Inode)> {
+        self.list.entries.iter().zip(&self.sources).map(|((path, entry), source)| (path.as_slice(), entry, source.inode))
+    }
+
     /// Returns the digest of the files that the receiver has.
     #[must_use]
     pub fn digest(&self) -> Digest {
@@ -149,7 +154,9 @@ impl TreeSender {
         let root = tree.fd();
         let began = SystemTime::now();
         // Only the first write to a mapped page after a sync changes the time of its file.
-        syncfs(reopen(root)?)?;
+        if !self.watch.as_ref().is_some_and(|watch| watch.log.disk.settle()) {
+            syncfs(reopen(root)?)?;
+        }
         // After the sync, all changes so far have been reported.
         let read = |watch: &Watch| {
             let (written, first) = watch.log.read(watch.first, Instant::now());

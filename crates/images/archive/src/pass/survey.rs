@@ -21,6 +21,8 @@ use crate::walk::MAX_DEPTH;
 
 /// The kernel rounds the times of files down, at most by 10 ms.
 const ROUNDING: Duration = Duration::from_millis(20);
+/// The same for a time without nanoseconds. Some file systems store only seconds, and FAT only even ones.
+const COARSE_ROUNDING: Duration = Duration::from_millis(2020);
 /// Min paths for each thread, so that starting it costs less than it saves.
 const PER_THREAD: usize = 4096;
 /// Max threads. More would mostly wait for the kernel's locks.
@@ -45,7 +47,8 @@ impl Stamp {
 
     /// True if the last change began before this time.
     pub(super) fn is_before(self, time: SystemTime) -> bool {
-        let limit = time.duration_since(UNIX_EPOCH).unwrap_or_default().saturating_sub(ROUNDING).as_nanos();
+        let rounding = if self.changed % 1_000_000_000 == 0 { COARSE_ROUNDING } else { ROUNDING };
+        let limit = time.duration_since(UNIX_EPOCH).unwrap_or_default().saturating_sub(rounding).as_nanos();
         i128::from(self.changed) < i128::try_from(limit).unwrap_or(0)
     }
 }

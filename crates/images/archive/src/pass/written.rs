@@ -59,6 +59,10 @@ pub trait DiskWrites: Debug + Send + Sync {
     fn take(&self) -> Vec<u64>;
     /// Returns the parts of a file whose content is on the disk as it is, in the order of the file. Other parts are left out.
     fn extents(&self, file: &File) -> Vec<Extent>;
+    /// Makes sure that all changes so far are in the files and in the next report. Returns false if that needs a sync of the disk.
+    fn settle(&self) -> bool {
+        false
+    }
 }
 
 /// The parts of a disk that were written during some time.

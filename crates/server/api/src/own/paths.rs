@@ -104,7 +104,7 @@ fn fit(path: &Path, data_root: &Path) -> std::io::Result<Result<Option<Directory
 /// Checks the file system of a path, and those below it.
 fn unfit_mounts(table: &[MountEntry], path: &Path) -> Option<Unfit> {
     let mut own = None;
-    for MountEntry { point, kind, .. } in table {
+    for MountEntry { point, kind, .. } in table.iter().filter(|mount| mount.kind != mounts::VOLUME_FS) {
         if path.starts_with(point) {
             // A later mount covers an earlier one.
             own = Some(kind.as_str());

@@ -9,7 +9,7 @@ pub(crate) fn standby(standby: &Standby) -> Value {
     json!({
         "Slot": standby.slot, "Volumes": standby.volumes, "Primary": standby.primary, "Node": standby.node,
         "State": standby.step.as_str(), "Since": standby.since.rfc3339(), "Error": standby.error,
-        "OlderThan": standby.late.map(span), "Manual": standby.is_manual,
+        "OlderThan": standby.late.map(span), "Manual": standby.is_manual, "Synchronous": standby.synchronous,
     })
 }
 
@@ -18,6 +18,6 @@ pub(crate) fn failover(failover: &Failover) -> Value {
     let copied = Time(failover.at.0.saturating_sub(nanos(failover.copy.age)));
     json!({
         "Slot": failover.slot, "From": failover.from, "To": failover.to, "Time": failover.at.rfc3339(),
-        "CopiedAt": copied.rfc3339(), "Missing": nanos(failover.copy.missing),
+        "CopiedAt": copied.rfc3339(), "Missing": nanos(failover.lost()), "Synchronous": failover.synchronous,
     })
 }

@@ -41,6 +41,10 @@ impl Database {
         Some(db)
     }
 
+    fn periodic(interval: &str) -> Option<Self> {
+        Self::start(&format!("{interval} -l skep.volume.sync=off"))
+    }
+
     fn create(&self, interval: &str) {
         // Other tests keep the disk busy.
         let labels = format!("-l skep.volume.copies=2 -l skep.volume.freeze=20s -l skep.volume.interval={interval}");
@@ -127,7 +131,7 @@ impl Database {
 #[test]
 fn standby_takes_over_after_a_loss_of_power_and_a_partition() {
     needs!();
-    let Some(db) = Database::start("2s") else { return skip("needs the static busybox") };
+    let Some(db) = Database::periodic("2s") else { return skip("needs the static busybox") };
     let [first, second] = db.await_standby("current");
     db.await_why(&format!("db.1: its standby on {second} is up to date"));
     let listed = db.run("volume ls --swarm --filter name=b --format {{.Name}}|{{.Node}}|{{.Services}}|{{.Status}}").ok();
@@ -203,7 +207,7 @@ fn primary_without_managers_hands_over_without_loss() {
     let [first, second] = db.await_standby("current");
     db.cut_pair(first, "manager");
     assert_eq!(db.await_task(second), db.lines(first));
-    db.await_why("No changes are missing.");
+    db.await_why("No changes of its files are missing.");
     db.heal_pair(first, "manager");
     assert_eq!(db.await_standby("current"), [second, first]);
 
@@ -223,7 +227,7 @@ fn primary_without_managers_hands_over_without_loss() {
 #[test]
 fn stopped_daemon_loses_no_write_and_its_restart_causes_no_failover() {
     needs!();
-    let Some(db) = Database::start("1h") else { return skip("needs the static busybox") };
+    let Some(db) = Database::periodic("1h") else { return skip("needs the static busybox") };
     let [first, second] = db.await_standby("current");
     wait("the image on the standby", || that(!db.d(second, "image ls -aq").ok().is_empty(), "it has none"));
     db.load_on(second, images::archive(&images::busybox().expect("found before"), "busybox:latest"));
@@ -248,7 +252,7 @@ fn stopped_daemon_loses_no_write_and_its_restart_causes_no_failover() {
     db.stop_daemon(first);
     assert_eq!(client.read(&mut [0]).map_err(|e| e.kind()), Err(std::io::ErrorKind::ConnectionReset));
     assert_eq!(db.await_task(second), db.lines(first));
-    db.await_why("No changes are missing.");
+    db.await_why("No changes of its files are missing.");
     db.power_off(first);
     let state = std::fs::read_to_string(format!("/proc/{frozen}/stat")).unwrap_or_default();
     assert!(state.is_empty() || state.contains(") Z "), "the frozen container has survived the loss of power: {state}");
@@ -257,7 +261,7 @@ fn stopped_daemon_loses_no_write_and_its_restart_causes_no_failover() {
 #[test]
 fn stopping_daemon_does_not_wait_for_a_standby_that_has_taken_over() {
     needs!();
-    let Some(db) = Database::start("1h") else { return skip("needs the static busybox") };
+    let Some(db) = Database::periodic("1h") else { return skip("needs the static busybox") };
     let [first, second] = db.await_standby("current");
     db.kill_daemon(first);
     db.await_task(second);
@@ -282,7 +286,7 @@ fn drain_and_shutdown_hand_over_without_loss() {
     db.await_lines(first, 5);
     let _ = db.d("manager", &format!("node update --availability drain {first}")).ok();
     assert_eq!(db.await_task(second), db.lines(first));
-    db.await_why(&format!("from {first}. No changes are missing."));
+    db.await_why(&format!("from {first}. No changes of its files are missing."));
     let _ = db.d("manager", &format!("node update --availability active {first}")).ok();
 
     // The managers would not notice the silence within this test.
@@ -292,7 +296,7 @@ fn drain_and_shutdown_hand_over_without_loss() {
     assert_eq!(db.await_standby("current"), [second, first]);
     db.stop_daemon(second);
     assert_eq!(db.await_task(first), db.lines(second));
-    db.await_why(&format!("from {second}. No changes are missing."));
+    db.await_why(&format!("from {second}. No changes of its files are missing."));
 }
 
 #[test]
@@ -303,7 +307,7 @@ fn host_that_leaves_the_swarm_hands_over_without_loss() {
     db.await_lines(first, 5);
     db.sh(first, "skep swarm leave").ok();
     assert_eq!(db.await_task(second), db.lines(first));
-    db.await_why("No changes are missing.");
+    db.await_why("No changes of its files are missing.");
 }
 
 #[test]
@@ -333,7 +337,7 @@ fn standby_takes_over_from_a_node_that_others_do_not_reach() {
 #[test]
 fn standby_gets_all_of_a_direct_write_that_outlasts_a_pass() {
     needs!();
-    let Some(db) = Database::start("1s") else { return skip("needs the static busybox") };
+    let Some(db) = Database::periodic("1s") else { return skip("needs the static busybox") };
     let [first, second] = db.await_standby("current");
     // The image of the task has no name on its node.
     db.load_on(first, images::archive(&images::busybox().expect("it was found before"), "busybox:latest"));

@@ -1,0 +1,72 @@
+//! Decides which standbys get a journal, and what follows for those whose volumes cannot have one.
+
+use skep_state::Store;
+use skep_types::NodeId;
+use skep_types::history::STACK_LABEL;
+use skep_types::journal::PeriodicCause;
+use skep_types::object::Service;
+use skep_types::standby::{CopyMode, Standby, StandbyReport, StandbyStep};
+use skep_types::volume_set::{CopyPolicy, VolumeSet};
+use skep_units::text::brief;
+
+use crate::sets::Users;
+
+/// The first object format whose nodes have journals.
+const FORMAT: u32 = 22;
+
+/// True if the volumes of a service's tasks are mounted. That happens before they have a standby, which would otherwise need a restart.
+#[must_use]
+pub fn wants_journal(store: &Store, service: &Service) -> bool {
+    let is_wanted = |set: &VolumeSet| set.policy.as_ref().is_some_and(|policy| policy.settings.mode != CopyMode::Periodic);
+    store.options(service.id).standby().is_some_and(|settings| settings.mode != CopyMode::Periodic)
+        || store.sets_of_service(service).into_iter().any(|(_, set)| is_wanted(set))
+}
+
+fn stack(users: &Users) -> Option<&String> {
+    users.first()?.service.spec.labels.get(STACK_LABEL)
+}
+
+/// Returns the group of a standby's journal: the volumes of a stack keep the order of their changes. `None` if it gets no journal.
+pub(super) fn group(store: &Store, users: &Users, policy: &CopyPolicy, standby: &Standby) -> Option<String> {
+    let own = [standby.primary, standby.node].into_iter().filter_map(|node| store.node(node));
+    // An older leader would not store which volumes are in sync.
+    let is_supported = own.chain(store.managers()).all(|node| node.description.form >= FORMAT);
+    (is_supported && policy.settings.mode != CopyMode::Periodic)
+        .then(|| stack(users).cloned().unwrap_or_else(|| standby.id.to_string()))
+}
+
+/// Returns the nodes with the standbys of the other volumes that a stack has on a primary. Only on the same node are all copies from one
+/// moment.
+pub(super) fn nodes_of_stack(store: &Store, set: &VolumeSet, primary: NodeId) -> Vec<NodeId> {
+    let users = Users::of(store, set);
+    let Some(own) = stack(&users) else { return Vec::new() };
+    let others = store.standbys().filter(|(other, standby)| other.id != set.id && standby.primary == primary);
+    others.filter(|(other, _)| stack(&Users::of(store, other)) == Some(own)).map(|(_, standby)| standby.node).collect()
+}
+
+/// True if a takeover from a lost primary could lose commits, and no user has accepted that.
+pub(crate) fn needs_consent(store: &Store, standby: &Standby) -> bool {
+    let is_strict = |set: &VolumeSet| set.policy.as_ref().is_some_and(|policy| policy.settings.mode == CopyMode::Journal);
+    let is_own = |set: &VolumeSet| set.standby.as_ref().is_some_and(|own| own.id == standby.id);
+    standby.at_risk().any(|(name, _)| store.sets_with(name).any(|set| is_own(set) && is_strict(set)))
+}
+
+/// Adds what the nodes report about the volumes without a journal.
+pub(super) fn with_kinds(
+    mut standby: Standby,
+    of_primary: Option<&StandbyReport>,
+    of_standby: Option<&StandbyReport>,
+) -> Standby {
+    let is_real = |report: &&StandbyReport| report.version > 0;
+    // The tasks of a takeover have stopped, which must not hide why the copy may lack commits.
+    if let Some(report) = of_primary.filter(is_real).filter(|_report| standby.step != StandbyStep::TakingOver) {
+        let shorten = |cause: &PeriodicCause| match cause {
+            PeriodicCause::MountFailed(text) => PeriodicCause::MountFailed(brief(text, super::MAX_ERROR)),
+            other => other.clone(),
+        };
+        let own = report.periodic.iter().filter(|(name, _)| standby.volumes.contains(name));
+        standby.periodic = own.map(|(name, cause)| (name.clone(), shorten(cause))).collect();
+    }
+    standby.has_changes = of_standby.filter(is_real).map_or(standby.has_changes, |report| report.has_changes);
+    standby
+}

@@ -1,0 +1,25 @@
+//! Journals: the changes of volumes as an ordered stream, and the copy that a standby makes of them.
+//!
+//! ```text
+//!  primary    `skep-volume-fs` ── records, barriers ──►  receive ──► log on disk ──► replay ──► files      standby
+//!                    ▲          ◄── acknowledgements ──┘
+//!  daemon ── control ┘
+//! ```
+
+#![forbid(unsafe_code)]
+
+pub mod control;
+mod copy;
+mod log;
+mod names;
+mod receive;
+pub mod record;
+mod replay;
+
+pub use copy::JournalCopy;
+pub use names::base_names;
+pub use receive::{read_available, receive};
+
+fn invalid(text: &str) -> std::io::Error {
+    std::io::Error::new(std::io::ErrorKind::InvalidData, format!("journal: {text}"))
+}

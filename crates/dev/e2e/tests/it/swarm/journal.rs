@@ -1,0 +1,240 @@
+//! Volumes with a journal: a failover keeps every commit, and nothing else that fails stops their programs.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use serde_json::{Value, json};
+use skep_e2e::testbed::Testbed;
+use skep_e2e::{Run, that, wait};
+use skep_testkit::{images, skip};
+
+use crate::swarm::needs;
+
+/// Appends numbers, makes each durable in one of three ways, and then prints it. The second volume gets each number first, without a sync.
+const WRITER: &str = "n=$(cat /a/lines | wc -l); echo $n $(cat /b/lines | wc -l) > /found; while n=$((n+1)); echo $n >> /b/lines; \
+                      echo $n >> /a/lines; do case $n in *0) sync;; *5) sync -f /a/lines;; *) sync /a/lines;; esac || exit; \
+                      echo $n; sleep 0.02; done";
+
+/// One manager, and the service `db` on one of two workers.
+struct Writer(Testbed);
+
+impl std::ops::Deref for Writer {
+    type Target = Testbed;
+
+    fn deref(&self) -> &Testbed {
+        &self.0
+    }
+}
+
+impl Writer {
+    fn start(labels: &str) -> Option<Self> {
+        let db = Self(Testbed::swarm_with_defaults(3, 1));
+        db.load_on("manager", images::archive(&images::busybox()?, "busybox:latest"));
+        let options = "--stop-grace-period 0s --restart-delay 0s --constraint node.role==worker";
+        let line =
+            format!("service create -d --name db {labels} {options} --mount src=a,dst=/a --mount src=b,dst=/b busybox sh -c");
+        let _ = db.docker("manager", &line.split_whitespace().chain([WRITER]).collect::<Vec<_>>()).ok();
+        Some(db)
+    }
+
+    fn run(&self, line: &str) -> Run {
+        self.skep("manager", &line.split_whitespace().collect::<Vec<_>>())
+    }
+
+    fn standby(&self) -> Value {
+        self.api("manager", "GET", "/services/db", None).unwrap_or_default()["Standbys"][0].clone()
+    }
+
+    /// Waits for a state of the standby. Returns the primary and the node with the copy.
+    fn await_standby(&self, state: &str, synchronous: &[&str]) -> [&'static str; 2] {
+        let primary = wait(&format!("the standby to be {state}"), || {
+            let standby = self.standby();
+            that(standby["State"] == state && standby["Synchronous"] == json!(synchronous), self.run("why db").out)
+                .map(|()| standby["Primary"].clone())
+        });
+        if primary == self.node_id("worker1") { ["worker1", "worker2"] } else { ["worker2", "worker1"] }
+    }
+
+    fn await_sync(&self) -> [&'static str; 2] {
+        self.await_standby("current", &["a", "b"])
+    }
+
+    fn await_why(&self, text: &str) {
+        self.await_text("manager", "skep why db", text);
+    }
+
+    /// Returns the last number that a container of a host has printed. Its log needs no daemon.
+    fn committed(&self, host: &str) -> usize {
+        let dirs =
+            fs::read_dir(self.host(host).data_root(&self.playground.place).join("containers")).into_iter().flatten().flatten();
+        let logs =
+            dirs.filter_map(|dir| fs::read_to_string(dir.path().join(format!("{}-json.log", dir.file_name().display()))).ok());
+        let number = |line: &str| serde_json::from_str::<Value>(line).ok()?["log"].as_str()?.trim().parse().ok();
+        logs.filter_map(|log| log.lines().rev().find_map(number)).max().unwrap_or(0)
+    }
+
+    fn await_commits(&self, host: &str) {
+        let before = self.committed(host);
+        wait(&format!("further commits on {host}"), || that(self.committed(host) >= before + 20, self.log(host)));
+    }
+
+    /// Waits until the task runs on a host. Returns the number of lines with which it began.
+    fn await_task(&self, host: &str) -> usize {
+        let [a, b] = wait(&format!("the task on {host}"), || {
+            let task = self.running("manager", "db").pop().filter(|task| task.node == self.node_id(host));
+            let found =
+                self.docker(host, &["exec", &task.ok_or_else(|| self.run("why db").out)?.container, "cat", "/found"]).out;
+            let found: Vec<usize> = found.split_whitespace().filter_map(|number| number.parse().ok()).collect();
+            <[usize; 2]>::try_from(found).map_err(|_| "not written".to_owned())
+        });
+        assert!(b >= a, "a line has arrived before an earlier one of the other volume");
+        a
+    }
+
+    /// Cuts the power of the primary, and checks that the standby continues with every commit.
+    fn fail_over(&self, [first, second]: [&str; 2]) {
+        self.await_commits(first);
+        self.cut(first);
+        self.power_off(first);
+        let (committed, found) = (self.committed(first), self.await_task(second));
+        assert!(found >= committed, "{committed} lines were committed, and {found} are there");
+        self.await_why(&format!("because {first} failed. No committed write is missing."));
+    }
+
+    /// Kills the processes of a host's file server that have one of these roles.
+    fn kill_server(&self, host: &str, roles: &[&str]) {
+        let dir = self.host(host).exec_root(&self.playground.place).join("volume-fs");
+        let is_own = |pid: &i32| {
+            let line = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+            roles.iter().any(|role| line.ends_with(&format!("\0{role}\0{}\0", dir.display())))
+        };
+        let all =
+            fs::read_dir("/proc").expect("mounted").flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+        let pids = Vec::from_iter(all.filter(is_own).filter_map(rustix::process::Pid::from_raw));
+        assert!(!pids.is_empty());
+        for signal in [rustix::process::Signal::STOP, rustix::process::Signal::KILL] {
+            pids.iter().for_each(|pid| rustix::process::kill_process(*pid, signal).expect("it runs"));
+        }
+    }
+}
+
+fn is_mounted(path: &Path) -> bool {
+    fs::read_to_string("/proc/self/mounts").expect("readable").contains(&format!(" {} fuse.skep ", path.display()))
+}
+
+#[test]
+fn failovers_keep_every_commit() {
+    needs!();
+    let Some(db) = Writer::start("-l skep.volume.copies=2") else { return skip("needs the static busybox") };
+    let [first, second] = db.await_sync();
+    db.await_why(&format!("its standby on {second} is up to date, with every commit"));
+    db.fail_over([first, second]);
+    db.power_on(first);
+    assert_eq!(db.await_sync(), [second, first]);
+
+    // Without a manager, commits wait for the standby however long it takes. Either disk then suffices.
+    db.await_commits(second);
+    db.pause_daemon("manager", true);
+    db.cut(first);
+    db.power_off(first);
+    wait("the frozen container", || that(db.log(second).contains("is frozen"), "it is not in the log"));
+    db.power_off(second);
+    db.power_on(first);
+    db.pause_daemon("manager", false);
+    let (committed, found) = (db.committed(second), db.await_task(first));
+    assert!(found >= committed, "{committed} lines were committed, and {found} are there");
+}
+
+#[test]
+fn sync_of_a_whole_file_system_waits_for_the_standby() {
+    needs!();
+    let Some(db) = Writer::start("-l skep.volume.copies=2") else { return skip("needs the static busybox") };
+    let [first, second] = db.await_sync();
+    let container = db.await_running("manager", "db", 1)[0].container.clone();
+    for (number, call) in ["sync", "sync -f /b"].into_iter().enumerate() {
+        db.await_sync();
+        db.pause_daemon(second, true);
+        let _ = db.docker(first, &["exec", &container, "sh", "-c", &format!("touch /b/{number}; {call}")]).ok();
+        // The call has returned, so the managers must know that the standby lacks its file.
+        assert_eq!(db.standby()["State"], "outdated", "{call}");
+        db.pause_daemon(second, false);
+    }
+}
+
+#[test]
+fn task_outlives_daemons_the_file_server_and_its_standby() {
+    needs!();
+    let Some(db) = Writer::start("-l skep.volume.copies=2") else { return skip("needs the static busybox") };
+    let [first, second] = db.await_sync();
+    let pid = db.await_running("manager", "db", 1)[0].pid;
+    let faults: [&dyn Fn(); 5] = [
+        &|| (db.stop_daemon(second), db.start_daemon(second)).1,
+        &|| (db.stop_daemon(first), db.start_daemon(first)).1,
+        &|| db.kill_server(first, &["start"]),
+        &|| (db.kill_daemon(second), db.start_daemon(second)).1,
+        &|| (db.power_off(second), db.await_commits(first), db.power_on(second)).2,
+    ];
+    for fault in faults {
+        fault();
+        db.await_commits(first);
+        assert_eq!(db.await_sync(), [first, second]);
+        assert_eq!(db.await_running("manager", "db", 1)[0].pid, pid, "the task was replaced");
+    }
+
+    // Only the loss of both processes ends the mount.
+    db.kill_server(first, &["resume", "keep"]);
+    wait("another task", || that(db.running("manager", "db").iter().any(|task| task.pid != pid), db.run("why db").out));
+    db.await_commits(first);
+    db.fail_over(db.await_sync());
+}
+
+#[test]
+fn volume_in_use_needs_consent_until_its_restart() {
+    needs!();
+    let Some(db) = Writer::start("") else { return skip("needs the static busybox") };
+    let _ = db.await_running("manager", "db", 1);
+    let _ = db.run("service update -d --label-add skep.volume.copies=2 db").ok();
+    let [first, second] = db.await_standby("current", &[]);
+    db.await_why("because it could lack commits: a gets its journal when its containers next start. Next step: skep service update --force db");
+    db.cut(first);
+    db.power_off(first);
+    db.await_why("does not take over: its copy may lack commits");
+    db.await_why(&format!("skep volume use a {second} --accept-age"));
+    db.power_on(first);
+    assert_eq!(db.await_sync(), [first, second]);
+    db.fail_over([first, second]);
+}
+
+#[test]
+fn directory_is_mounted_while_its_stack_runs_and_has_the_changes_of_its_host() {
+    needs!();
+    let Some(image) = images::busybox() else { return skip("needs the static busybox") };
+    let bed = Testbed::swarm_with_defaults(3, 3);
+    bed.load_on("manager", images::archive(&image, "busybox:latest"));
+    let project = tempfile::tempdir().expect("a directory");
+    let data: PathBuf = project.path().join("data");
+    let file = "services:\n  db: {image: busybox, command: sleep 9999, stop_grace_period: 0s, volumes: [./data:/data], \
+                labels: {skep.volume.copies: '2'}}\n";
+    fs::write(project.path().join("compose.yaml"), file).and_then(|()| fs::create_dir(&data)).expect("written");
+    let in_project = |line: &str| bed.sh("manager", &format!("cd {} && {line}", project.path().display())).ok();
+    let in_sync = || bed.await_text("worker1", "skep why shop_db", "is up to date, with every commit");
+    in_project("skep up -p shop");
+    in_sync();
+    assert!(is_mounted(&data));
+    // Another deploy recognises the directory below the mount.
+    let task = bed.await_running("manager", "shop_db", 1)[0].pid;
+    in_project("skep up -p shop");
+    assert_eq!(bed.await_running("manager", "shop_db", 1)[0].pid, task);
+    in_project("skep down -p shop");
+    wait("the end of the mount", || that(!is_mounted(&data), "it exists"));
+
+    in_project("skep up -p shop");
+    in_sync();
+    fs::write(data.join("note"), "from the host")
+        .and_then(|()| fs::File::open(data.join("note"))?.sync_all())
+        .expect("written");
+    bed.cut("manager");
+    bed.power_off("manager");
+    assert_eq!(fs::read_to_string(data.join("note")).expect("a plain file"), "from the host");
+    bed.await_text("worker1", "skep service exec shop_db cat /data/note", "from the host");
+}

@@ -1,0 +1,154 @@
+//! Mounts the volumes of a container before it starts, if they should have a journal, and removes the mounts that nothing needs.
+//!
+//! Programs above and below a mount have different caches and locks, which corrupts databases. So a volume is mounted only while no
+//! container uses it, and stays mounted while any does.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use skep_types::container::{ContainerInfo, MountPoint};
+use skep_types::journal::{JOURNAL_LABEL, PeriodicCause};
+
+use crate::Engine;
+use crate::error::{Result, conflict, internal};
+
+/// Interval for checking the mounts that no standby looks at.
+const CHECK: Duration = Duration::from_secs(2);
+
+/// Locked while a volume is mounted or unmounted. Each container that is starting with the volume has a copy of the content.
+type Turn = tokio::sync::Mutex<Arc<()>>;
+
+/// The volumes with which containers are starting.
+#[derive(Debug, Default)]
+pub(crate) struct VolumeTurns(Mutex<BTreeMap<String, Weak<Turn>>>);
+
+impl VolumeTurns {
+    fn of(&self, volume: &str) -> Arc<Turn> {
+        let mut all = crate::lock(&self.0);
+        all.retain(|_, turn| turn.strong_count() > 0);
+        let turn = all.get(volume).and_then(Weak::upgrade).unwrap_or_default();
+        all.insert(volume.to_owned(), Arc::downgrade(&turn));
+        turn
+    }
+}
+
+/// Keeps a volume mounted or unmounted, until its container counts as running.
+#[derive(Debug)]
+pub(super) struct VolumeUse(#[allow(dead_code, reason = "only counted")] (Arc<Turn>, Arc<()>));
+
+async fn blocking(work: impl FnOnce() -> std::io::Result<()> + Send + 'static) -> std::io::Result<()> {
+    tokio::task::spawn_blocking(work).await?
+}
+
+impl Engine {
+    /// Prepares the volumes of a container that starts.
+    ///
+    /// # Errors
+    /// 409 if the sync calls of a volume must wait for a standby, and it cannot be mounted.
+    pub(super) async fn mount_journals(self: &Arc<Self>, info: &ContainerInfo) -> Result<Vec<VolumeUse>> {
+        let (mut uses, mounts) = (Vec::new(), &self.volumes.mounts);
+        for name in super::volumes::names(&info.mounts) {
+            let Some(volume) = self.volumes.get(name).ok().filter(|volume| volume.is_plain() && !volume.anonymous) else {
+                continue;
+            };
+            let (turn, path) = (self.volume_turns.of(name), PathBuf::from(volume.mountpoint));
+            let starts = turn.lock().await;
+            let is_wanted = info.config.labels.contains_key(JOURNAL_LABEL) || mounts.is_required(name);
+            if mounts.state(name).is_some() {
+                // Its server may have died.
+                mounts.refresh().await;
+            }
+            if is_wanted && mounts.files(&path).mounted().is_none() {
+                let is_used = Arc::strong_count(&starts) > 1 || !self.writers(&[name.to_owned()]).is_empty();
+                let cause = match self.volumes.unmountable(name).or(is_used.then_some(PeriodicCause::AwaitsRestart)) {
+                    Some(cause) => Some(cause),
+                    None => self.mount_volume(name, path, info.ids.is_some()).await.err().map(PeriodicCause::MountFailed),
+                };
+                mounts.note_obstacle(name, cause.clone());
+                if cause.is_some() && mounts.is_required(name) {
+                    return Err(conflict(format!(
+                        "volume {name} has lost its journal: it can start when a manager knows that"
+                    )));
+                }
+            }
+            uses.push(VolumeUse((Arc::clone(&turn), Arc::clone(&starts))));
+        }
+        Ok(uses)
+    }
+
+    /// Returns the mounts for which `sync` in a container waits. A privileged one may need the only seccomp listener for itself.
+    pub(super) fn synced_mounts(&self, info: &ContainerInfo) -> Vec<PathBuf> {
+        let is_mounted = |name: &&str| !info.host.privileged && self.volumes.mounts.state(name).is_some();
+        let volumes = super::volumes::names(&info.mounts).into_iter().filter(is_mounted);
+        volumes.filter_map(|name| Some(self.volumes.get(name).ok()?.mountpoint.into())).collect()
+    }
+
+    async fn mount_volume(&self, name: &str, path: PathBuf, needs_id_maps: bool) -> std::result::Result<(), String> {
+        let writes = |mount: &MountPoint| mount.kind == "bind" && mount.rw && Path::new(&mount.source).starts_with(&path);
+        let running =
+            self.containers().into_iter().filter(|container| container.has_started()).map(|container| container.info());
+        if let Some(other) = running.into_iter().find(|other| other.mounts.iter().any(writes)) {
+            return Err(format!("the container {} has its directory as a bind mount", other.name.trim_start_matches('/')));
+        }
+        let (mounts, volume) = (Arc::clone(&self.volumes.mounts), name.to_owned());
+        blocking(move || mounts.mount(&volume, &path, needs_id_maps)).await.map_err(|error| {
+            tracing::warn!(volume = name, %error, "volumes: a volume cannot be mounted, so it has no journal");
+            error.to_string()
+        })
+    }
+
+    /// Removes the mounts of the volumes that neither a container nor a standby needs.
+    pub async fn unmount_unused(&self) {
+        self.remove_mounts(false).await;
+    }
+
+    /// Removes the mounts that no container uses, because the host goes down.
+    pub async fn unmount_all(&self) {
+        self.remove_mounts(true).await;
+    }
+
+    async fn remove_mounts(&self, even_kept: bool) {
+        for name in self.volumes.mounts.removable(even_kept) {
+            let (turn, mounts) = (self.volume_turns.of(&name), Arc::clone(&self.volumes.mounts));
+            let Ok(starts) = turn.try_lock() else { continue };
+            if Arc::strong_count(&starts) == 1 && self.writers(std::slice::from_ref(&name)).is_empty() {
+                // While a program of the host uses it, each check tries again.
+                let _ = blocking(move || mounts.unmount(&name, false)).await;
+            }
+        }
+    }
+
+    /// Keeps the mounts in order, until the engine is dropped.
+    pub(crate) async fn watch_mounts(engine: Weak<Self>) {
+        let mut is_upgraded = false;
+        while let Some(engine) = engine.upgrade() {
+            let mounts = Arc::clone(&engine.volumes.mounts);
+            mounts.refresh().await;
+            for (path, time) in mounts.take_lost() {
+                engine.kill_users(&path, time).await;
+            }
+            if !is_upgraded {
+                let upgraded =
+                    blocking(move || mounts.upgrade()).await.map_err(|e| internal("upgrade the server of the mounts", e));
+                is_upgraded = upgraded.inspect_err(|error| tracing::warn!("{error}; trying again")).is_ok();
+            }
+            engine.unmount_unused().await;
+            drop(engine);
+            tokio::time::sleep(CHECK).await;
+        }
+    }
+
+    /// Kills the containers that have a mount without a server. Their restart gives them the files again.
+    async fn kill_users(self: &Arc<Self>, path: &Path, before: skep_types::Time) {
+        let is_inside = |mount: &MountPoint| Path::new(&mount.source).starts_with(path);
+        for container in self.containers().iter().filter(|container| container.has_started()) {
+            let info = container.info();
+            if info.started_at < before && info.mounts.iter().any(is_inside) {
+                tracing::warn!(container = info.name, "volumes: killing a container whose mount has lost its server");
+                self.kill_processes(container).await;
+            }
+        }
+    }
+}
