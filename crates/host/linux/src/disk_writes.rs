@@ -4,13 +4,16 @@
 
 mod direct;
 mod program;
+mod skipped;
 
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
 
 use rustix::fs::{IFlags, Mode, OFlags, ioctl_getflags, major, minor, open, openat, statfs};
 use rustix::mount::{FsMountFlags, FsOpenFlags, MountAttrFlags, fsconfig_create, fsmount, fsopen};
@@ -19,6 +22,7 @@ use skep_archive::pass::{DiskWrites, Extent, WORDS, Written};
 use crate::bpf;
 pub(crate) use direct::direct_files;
 use program::{SECTOR, Tracepoint, assemble};
+use skipped::{RecentWrites, skipped_runs};
 
 /// File systems that write each block of a file to the position that they report: ext4 and XFS.
 const SUPPORTED: [u64; 2] = [0xef53, 0x5846_5342];
@@ -78,6 +82,8 @@ pub(crate) struct WatchedDisk {
     memory: SharedWords,
     /// Keep the programs attached.
     _events: Vec<OwnedFd>,
+    programs: Vec<OwnedFd>,
+    recent: Mutex<RecentWrites>,
     /// Device of the file system.
     device: u64,
     /// Start of its partition on the disk in bytes.
@@ -156,13 +162,12 @@ impl WatchedDisk {
         let map = bpf::create_memory(MEMORY)?;
         let watch = |name: &&str| {
             let tracepoint = tracepoint(name)?;
-            attach(
-                tracepoint.id,
-                &bpf::load(bpf::TYPE_TRACEPOINT, &assemble(tracepoint, disk, map.as_raw_fd().cast_unsigned()))?,
-            )
+            let program = bpf::load(bpf::TYPE_TRACEPOINT, &assemble(tracepoint, disk, map.as_raw_fd().cast_unsigned()))?;
+            Ok((attach(tracepoint.id, &program)?, program))
         };
-        let events = TRACEPOINTS.iter().map(watch).collect::<io::Result<_>>()?;
-        let watched = Self { memory: SharedWords::map(&map)?, _events: events, device, offset };
+        let (events, programs) = TRACEPOINTS.iter().map(watch).collect::<io::Result<_>>()?;
+        let watched =
+            Self { memory: SharedWords::map(&map)?, _events: events, programs, recent: Mutex::default(), device, offset };
         watched.probe(dir)?;
         Ok(watched)
     }
@@ -190,7 +195,9 @@ impl DiskWrites for WatchedDisk {
         let take = |word: &AtomicU64| if word.load(Ordering::SeqCst) == 0 { 0 } else { word.swap(0, Ordering::SeqCst) };
         let words = self.memory.words();
         let missed = if take(&words[0]) == 0 { 0 } else { u64::MAX };
-        words[1..].iter().map(|word| take(word) | missed).collect()
+        let mut written = Vec::from_iter(words[1..].iter().map(take));
+        skep_types::sync::lock(&self.recent).complete(&mut written, skipped_runs(&self.programs), Instant::now());
+        written.into_iter().map(|word| word | missed).collect()
     }
 
     fn extents(&self, file: &File) -> Vec<Extent> {

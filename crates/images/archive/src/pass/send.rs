@@ -9,14 +9,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use rustix::fs::{FileType, OFlags, fremovexattr, fstat, syncfs};
+use rustix::fs::{FileType, OFlags, fremovexattr, fstat, fstatfs, syncfs};
 use rustix::io::Errno;
 
 use super::content::Content;
 use super::frame::{Frame, FrameOutput, NOTHING};
 use super::list::{Digest, Entry, FileList, Kind, MAX_BLOCKS, is_changed};
 use super::scan::{describe, named, open_path, split};
-use super::survey::{Changes, Sent, Source, survey};
+use super::survey::{Changes, Sent, Source, TMPFS, survey};
 use super::written::{DirectWriters, DiskWrites, Inode, Layout, WriteLog, Written, position};
 use crate::directory::Directory;
 use crate::pack::is;
@@ -152,10 +152,14 @@ impl TreeSender {
     pub fn begin_pass(&self, dir: &Path, is_over: &dyn Fn() -> bool, out: &mut impl FrameOutput) -> io::Result<OpenPass> {
         let tree = Directory::tree(dir)?;
         let root = tree.fd();
-        let began = SystemTime::now();
+        let mut began = SystemTime::now();
         // Only the first write to a mapped page after a sync changes the time of its file.
         if !self.watch.as_ref().is_some_and(|watch| watch.log.disk.settle()) {
             syncfs(reopen(root)?)?;
+            if fstatfs(root)?.f_type as u32 == TMPFS {
+                // It writes no pages, so no time of a file counts.
+                began = SystemTime::UNIX_EPOCH;
+            }
         }
         // After the sync, all changes so far have been reported.
         let read = |watch: &Watch| {

@@ -29,7 +29,8 @@ const PER_THREAD: usize = 4096;
 const MAX_THREADS: usize = 8;
 /// File systems on which each new name changes the `ctime` of its directory: ext4, XFS, btrfs, ZFS and tmpfs. Network and FUSE file systems
 /// may not do that.
-const LOCAL: [u32; 5] = [0xef53, 0x5846_5342, 0x9123_683e, 0x2fc1_2fc1, 0x0102_1994];
+const LOCAL: [u32; 5] = [0xef53, 0x5846_5342, 0x9123_683e, 0x2fc1_2fc1, TMPFS];
+pub(super) const TMPFS: u32 = 0x0102_1994;
 
 /// Identifies the content and the metadata of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
