@@ -72,11 +72,26 @@ impl VolumeStore {
             Replacement { id, source: Some(incoming.clone()), aside: Some(kept.join("_data")), is_emptied: false };
         self.record_step(name, Some(replacement))?;
         let completed = fs::rename(received, &incoming).and_then(|()| self.complete(name));
-        if completed.is_err() && self.abandon(name)? {
-            // The copy of a standby may be the only one.
-            unless_missing(fs::rename(&incoming, received))?;
+        // Only a copy can lack space. Renames are completed by the next attempt.
+        let is_copied = self.directory(name).is_some_and(|stored| stored.directory.is_on_other_disk);
+        if completed.is_err() {
+            let is_abandoned = self.abandon(name)?;
+            if !is_abandoned && is_copied {
+                self.record_return(id, name)?;
+            }
+            if is_abandoned || is_copied {
+                // The copy of a standby may be the only one.
+                unless_missing(fs::rename(&incoming, received))?;
+                self.complete(name)?;
+            }
         }
         completed
+    }
+
+    /// Decides to return to the files that an order has put aside.
+    fn record_return(&self, id: MoveId, name: &str) -> io::Result<()> {
+        let source = self.find_kept(id, name).map(|kept| kept.join("_data"));
+        self.record_step(name, Some(Replacement { id, source, aside: None, is_emptied: false }))
     }
 
     /// Returns to the files that an order has replaced. Can be repeated.
@@ -89,8 +104,7 @@ impl VolumeStore {
             None => self.installed_by(name) == Some(id),
         };
         if has_files {
-            let source = self.find_kept(id, name).map(|kept| kept.join("_data"));
-            self.record_step(name, Some(Replacement { id, source, aside: None, is_emptied: false }))?;
+            self.record_return(id, name)?;
         }
         self.discard(&self.root.join(name).join(INCOMING))?;
         self.complete(name)

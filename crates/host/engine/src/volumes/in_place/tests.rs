@@ -19,17 +19,18 @@ struct Host {
 
 impl Host {
     fn both() -> [Self; 2] {
-        [std::env::temp_dir(), "/dev/shm".into()].map(|parent| {
-            let root = tempfile::tempdir().unwrap();
-            let dir = tempfile::tempdir_in(parent).unwrap();
-            let volumes = VolumeStore::open(root.path()).unwrap();
-            fs::write(dir.path().join("old"), "1").unwrap();
-            volumes.adopt_directory("v", dir.path().to_str().unwrap()).unwrap();
-            let received = volumes.received(MOVE, "v");
-            fs::create_dir_all(received.join("new")).and_then(|()| fs::write(received.join("new/rows"), "2")).unwrap();
-            fs::set_permissions(received, PermissionsExt::from_mode(0o750)).unwrap();
-            Self { root, dir, volumes }
-        })
+        let on = |parent| Self::of(tempfile::tempdir().unwrap(), tempfile::tempdir_in(parent).unwrap());
+        [std::env::temp_dir(), "/dev/shm".into()].map(on)
+    }
+
+    fn of(root: TempDir, dir: TempDir) -> Self {
+        let volumes = VolumeStore::open(root.path()).unwrap();
+        fs::write(dir.path().join("old"), "1").unwrap();
+        volumes.adopt_directory("v", dir.path().to_str().unwrap()).unwrap();
+        let received = volumes.received(MOVE, "v");
+        fs::create_dir_all(received.join("new")).and_then(|()| fs::write(received.join("new/rows"), "2")).unwrap();
+        fs::set_permissions(received, PermissionsExt::from_mode(0o750)).unwrap();
+        Self { root, dir, volumes }
     }
 
     fn names(&self) -> Vec<String> {
@@ -148,4 +149,22 @@ fn single_file_is_replaced_and_nothing_beside_it() {
         host.volumes.adopt_directory(NAME, file.to_str().unwrap()).unwrap();
         assert!(origin().is_some() && origin() != first, "an empty file must not displace the backups");
     }
+}
+
+#[test]
+fn directory_keeps_its_files_if_the_new_ones_do_not_fit() {
+    use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
+
+    let (root, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    if mount("small", dir.path(), "tmpfs", MountFlags::empty(), c"size=1m").is_err() {
+        return skep_testkit::skip("needs root");
+    }
+    let host = Host::of(root, dir);
+    let received = host.volumes.received(MOVE, "v");
+    fs::write(received.join("large"), vec![1; 2 << 20]).unwrap();
+    let result = (host.volumes.install(MOVE, "v").is_err(), host.names(), host.has_files());
+    let removed = host.volumes.remove("v", false, &[]);
+    unmount(host.dir.path(), UnmountFlags::DETACH).unwrap();
+    assert_eq!(result, (true, vec!["old".to_owned()], true));
+    assert!(removed.is_ok() && received.join("large").exists());
 }
