@@ -9,7 +9,7 @@ use crate::{JournalId, NodeId};
 /// Label of the container of a task whose volumes should have a journal.
 pub const JOURNAL_LABEL: &str = "com.skep.journal";
 
-/// What a sync call on a mounted volume does after it has synced the local disk.
+/// The behaviour of a sync call on a mounted volume after it has synced the local disk.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SyncRule {
     /// It returns, because no standby takes over automatically.

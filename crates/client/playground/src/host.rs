@@ -233,7 +233,13 @@ impl PlaygroundHost {
             if pids.is_empty() || !processes::any_alive(&pids) || Instant::now() > deadline {
                 break;
             }
-            processes::kill_all(&pids);
+            // The server of the mounts and its keeper replace each other, and no program that waits for them can end.
+            let mut living = pids.clone();
+            while !living.is_empty() {
+                processes::kill_all(&living);
+                living = processes::processes_in(&netns).into_iter().filter(|pid| !pids.contains(pid)).collect();
+                pids.extend(&living);
+            }
             groups.iter().for_each(|group| cgroup::let_killed_end(group));
             await_gone(&pids);
         }

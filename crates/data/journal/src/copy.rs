@@ -20,6 +20,8 @@ const MAX_AGE: Duration = Duration::from_secs(5);
 const MAX_WAITING: usize = 4;
 /// Max time for which a frame waits for that. The frames of other journals wait behind it.
 const PATIENCE: Duration = Duration::from_millis(200);
+/// Name of the file with the first difference from the primary's files. A restart must not make the copy count again.
+const DIFFERENCE: &str = "difference";
 
 #[derive(Debug)]
 struct State {
@@ -64,7 +66,8 @@ impl JournalCopy {
     pub fn open(id: JournalId, dir: PathBuf, files: PathBuf) -> io::Result<Arc<Self>> {
         fs::create_dir_all(&dir)?;
         let log = Log::open(&dir, id)?;
-        let state = Mutex::new(State { is_resumed: log.synced() > 0, log, refusal: None, is_followed: false });
+        let refusal = fs::read_to_string(dir.join(DIFFERENCE)).ok().map(Refusal::Differs);
+        let state = Mutex::new(State { is_resumed: log.synced() > 0, log, refusal, is_followed: false });
         Ok(Arc::new(Self { id, dir, files, state, changed: Condvar::new(), replay: Mutex::default() }))
     }
 
@@ -199,7 +202,9 @@ impl JournalCopy {
         self.change(&mut state, Log::recycle);
         if let Some(text) = difference {
             tracing::warn!(difference = text, "standbys: the copy differs from the original; its volumes are copied again");
-            self.refuse(&mut state, Refusal::Differs(text));
+            self.refuse(&mut state, Refusal::Differs(text.clone()));
+            drop(state);
+            fs::write(self.dir.join(DIFFERENCE), text).and_then(|()| File::open(&self.dir)?.sync_all())?;
         }
         Ok(true)
     }

@@ -23,7 +23,7 @@ const AHEAD: usize = 256 << 10;
 /// Name of a segment that waits for its next use.
 const SPARE: &str = "spare";
 /// Free bytes that the disk must keep, for the replay and for everything else on the node.
-const RESERVE: u64 = 256 << 20;
+const RESERVE: u64 = 4 * skep_types::host::MIN_FREE_SPACE;
 
 /// The segment that gets the next frames.
 #[derive(Debug)]
@@ -109,12 +109,12 @@ impl Log {
         }
         if self.open.as_ref().is_some_and(|open| self.end - open.start >= SEGMENT) {
             self.close_segment()?;
-            let disk = rustix::fs::statvfs(&self.dir)?;
+        }
+        if let Some(open) = self.open.as_mut().filter(|open| open.start == self.end) {
+            let disk = rustix::fs::fstatvfs(&open.file)?;
             if disk.f_bavail.saturating_mul(disk.f_frsize) < RESERVE {
                 return Err(io::Error::new(io::ErrorKind::StorageFull, "the disk has too little free space"));
             }
-        }
-        if let Some(open) = self.open.as_mut().filter(|open| open.start == self.end) {
             open.began = Instant::now();
         }
         self.buffer.extend_from_slice(frame);

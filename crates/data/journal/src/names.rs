@@ -21,6 +21,8 @@ const FILE: &str = "names";
 const MAX_DEPTH: usize = 4096;
 /// Max names in a checkpoint of the whole table. With the longest ones, it has 1 MiB.
 const PIECE: usize = 3000;
+/// Max bytes of the first names: those of the most files that a pass accepts.
+const MAX_BASE: u64 = 1 << 30;
 /// The file is written again when it has this many outdated names more than current ones.
 const SLACK: usize = 10_000;
 
@@ -109,7 +111,8 @@ pub(crate) fn add_base(dir: &Path, piece: &[u8], volumes: &[String]) -> io::Resu
     if !checkpoint.is_some_and(|checkpoint| checkpoint.names.iter().all(is_valid)) {
         return Err(invalid("malformed names"));
     }
-    File::options().create(true).append(true).open(dir.join(FILE))?.write_all(piece)
+    let mut file = File::options().create(true).append(true).open(dir.join(FILE))?;
+    if file.metadata()?.len() > MAX_BASE { Err(invalid("too many names")) } else { file.write_all(piece) }
 }
 
 /// Writes the pieces of [`add_base`] to the disk.

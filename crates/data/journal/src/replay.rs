@@ -291,7 +291,11 @@ impl<'a> Step<'a> {
             Change::Resize { size, hole, .. } => {
                 let file = self.file(key)?;
                 if let Some((offset, length)) = hole {
-                    fallocate(file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, offset, length)?;
+                    match fallocate(file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, offset, length) {
+                        // The copy must not count with the old bytes. A pass writes the zeros.
+                        Err(Errno::NOTSUP) => return Err(invalid("its file system has no holes")),
+                        result => result?,
+                    }
                 }
                 file.set_len(size)
             }

@@ -30,7 +30,7 @@ use skep_engine_api::{SwarmVolumes, TaskImages, VolumeLink};
 use skep_task::lease::HEARTBEAT;
 use skep_types::journal::JournalStream;
 use skep_types::moving::PassHeader;
-use skep_types::standby::{MAX_DUTIES, StandbyDuty, StandbyOrders, StandbyReport, StandbyVolume};
+use skep_types::standby::{MAX_DUTIES, StandbyDuty, StandbyOrders, StandbyReport, StandbyStep, StandbyVolume};
 use skep_types::sync::lock;
 use skep_types::volume_call::{VolumeAnswer, VolumeCall, VolumeRequest};
 use skep_types::{MoveId, NodeId};
@@ -51,9 +51,13 @@ const LAST_COPIES: Duration = Duration::from_secs(60);
 /// Returns the copies that this host keeps for other nodes.
 pub(crate) fn copies(volumes: &VolumeStore) -> Vec<StandbyVolume> {
     let of = |dir: &Path, duty: StandbyDuty| -> Vec<StandbyVolume> {
-        let (service, time) = (duty.service, copy::time(dir));
-        let volume = |name: String| StandbyVolume { path: copy::files(dir, &name), name, service: service.clone(), time };
-        duty.standby.volumes.into_iter().map(volume).collect()
+        let (StandbyDuty { service, standby, .. }, copied) = (duty, copy::time(dir));
+        let volume = |name: &String| {
+            let is_live = standby.step == StandbyStep::Current && standby.synchronous.contains(name);
+            let time = copied.map(|time| if is_live { skep_types::clock::now() } else { time });
+            StandbyVolume { path: copy::files(dir, name), name: name.clone(), service: service.clone(), time }
+        };
+        standby.volumes.iter().map(volume).collect()
     };
     stored(volumes).filter(|(_, stored)| !stored.duty.is_primary).flat_map(|(dir, stored)| of(&dir, stored.duty)).collect()
 }

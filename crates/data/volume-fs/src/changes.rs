@@ -227,14 +227,20 @@ impl Call<'_> {
             if has(FATTR_MODE) {
                 chmod(path_of(&item), Mode::from_raw_mode(request.mode))?;
             }
-            if has(FATTR_SIZE) {
+            // Programs often truncate a new file, after which ext4 would write it when it is closed.
+            let is_empty =
+                has(FATTR_SIZE) && request.size == 0 && fstat(&item).is_ok_and(|old| (old.st_size, old.st_blocks) == (0, 0));
+            if has(FATTR_SIZE) && !is_empty {
                 self.resize(None, |file| ftruncate(file, request.size))?;
             }
             if has(FATTR_KILL_SUIDGID) {
                 drop_privileges(&item, fstat(&item)?.st_mode)?;
             }
             let last_access = time(FATTR_ATIME, FATTR_ATIME_NOW, request.atime, request.atimensec);
-            let last_modification = time(FATTR_MTIME, FATTR_MTIME_NOW, request.mtime, request.mtimensec);
+            let mut last_modification = time(FATTR_MTIME, FATTR_MTIME_NOW, request.mtime, request.mtimensec);
+            if is_empty && !has(FATTR_MTIME) {
+                last_modification.tv_nsec = UTIME_NOW;
+            }
             utimensat(CWD, path_of(&item), &Timestamps { last_access, last_modification }, AtFlags::empty())
         };
         let result = change();

@@ -54,7 +54,7 @@ impl Replica {
     /// Tells the link whether sync calls wait, and notes the changes from before they did.
     fn announce(&mut self) {
         let Some(Journal { id, link, .. }) = &self.journal else { return };
-        link.set_waiting(*id, self.rule != SyncRule::Alone);
+        link.set_waiting(*id, self.rule == SyncRule::Wait);
         self.bound_at = link.barrier(*id).unwrap_or(u64::MAX);
     }
 }

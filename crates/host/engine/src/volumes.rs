@@ -380,9 +380,14 @@ impl VolumeStore {
         self.mounts.files(Path::new(&info.mountpoint))
     }
 
-    /// Returns the reason why a volume has no mount.
-    pub fn periodic_cause(&self, name: &str) -> PeriodicCause {
-        self.unmountable(name).or_else(|| self.mounts.obstacle(name)).unwrap_or(PeriodicCause::AwaitsRestart)
+    /// True if a volume has its mount. One of its name may have moved away with an earlier directory.
+    pub fn is_mounted(&self, name: &str) -> bool {
+        self.mounts.state(name).is_some() && self.get(name).is_ok_and(|info| self.files_of(&info).mounted() == Some(name))
+    }
+
+    /// Returns the reason why a container has not mounted a volume, or would not.
+    pub fn periodic_cause(&self, name: &str) -> Option<PeriodicCause> {
+        self.unmountable(name).or_else(|| self.mounts.obstacle(name))
     }
 
     /// Moves a volume away in one step. A new volume of the same name is then empty, even if the daemon is killed before all files are

@@ -41,6 +41,8 @@ fn remove(exec_root: &Path, data_root: &Path) -> Vec<String> {
     }
     processes::kill_entry(exec_root);
     end_containers(exec_root);
+    processes::kill_file_server(exec_root);
+    host::unmount_volumes_of(exec_root);
     cgroup::remove(UNIT_CGROUP);
     // Without the profile, the containers of another daemon would be unconfined.
     if !crate::apparmor::is_default_in_use() {

@@ -64,6 +64,14 @@ pub(crate) fn kill_entry(exec_root: &Path) {
     kill(&[b"entry", b"run", exec_root.as_os_str().as_bytes()]);
 }
 
+/// Kills the server of the mounted volumes, and its keeper. Each starts the other one again, but the server only after a pause.
+pub(crate) fn kill_file_server(exec_root: &Path) {
+    let dir = exec_root.join("volume-fs");
+    for role in ["keep", "start", "resume"].repeat(2) {
+        kill(&[b"volume-fs", role.as_bytes(), dir.as_os_str().as_bytes()]);
+    }
+}
+
 /// Kills the processes whose arguments begin with these, and waits for their end.
 fn kill(first: &[&[u8]]) {
     let all = fs::read_dir("/proc").into_iter().flatten().flatten();

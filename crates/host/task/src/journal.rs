@@ -40,6 +40,8 @@ pub struct Flow {
     window: u64,
     /// The same while a backlog shrinks.
     ceiling: u64,
+    /// The same while no sync call waits. A program that saves its state at its end would otherwise be killed on a slow link.
+    burst: u64,
     /// Barriers up to this position were sent before the window last shrank.
     shrunk: u64,
 }
@@ -55,6 +57,7 @@ impl Default for Flow {
             fastest: STALL,
             window: WINDOW.0,
             ceiling: WINDOW.0,
+            burst: WINDOW.1,
             shrunk: 0,
         }
     }
@@ -127,6 +130,7 @@ impl Flow {
         self.appended.take_if(|_first| position == self.end);
         // Writers get half of the link, so a backlog shrinks without stopping them.
         (self.answered, self.ceiling) = (now, self.window.max(self.backlog() + gained / 2));
+        self.burst = if position == self.end { WINDOW.1 } else { self.burst.saturating_sub(gained / 2) };
     }
 
     /// True if a sync call would have waited too long.
@@ -144,7 +148,7 @@ impl Flow {
     /// True if writers must wait. Unless sync calls wait, too, a silent standby does not stop them.
     #[must_use]
     pub fn is_full(&self, is_waiting: bool, now: Duration) -> bool {
-        self.backlog() > self.ceiling && (is_waiting || self.silence(now) < STALL)
+        self.backlog() > self.ceiling && (is_waiting || (self.backlog() > self.burst && self.silence(now) < STALL))
     }
 }
 
@@ -194,7 +198,7 @@ mod tests {
     #[test]
     fn silent_standby_stops_writers_only_while_sync_calls_wait() {
         let mut flow = Flow::default();
-        flow.append(WINDOW.1, Duration::ZERO);
+        flow.append(WINDOW.1 + 1, Duration::ZERO);
         assert!(flow.ask(Duration::ZERO) && !flow.ask(Duration::ZERO));
         assert!(flow.is_full(false, MILLISECOND) && !flow.is_stalled(MILLISECOND));
         assert!(flow.is_stalled(STALL) && flow.is_full(true, STALL) && !flow.is_full(false, STALL));
@@ -202,6 +206,20 @@ mod tests {
         assert!(flow.is_stalled(STALL) && !flow.is_full(true, STALL));
         flow.append(1 << 20, STALL);
         assert!(flow.is_full(false, STALL), "the backlog must shrink");
+    }
+
+    #[test]
+    fn outdated_standby_delays_no_burst_and_still_catches_up() {
+        let mut flow = Flow::default();
+        flow.append(WINDOW.1 / 2, Duration::ZERO);
+        assert!(flow.is_full(true, MILLISECOND) && !flow.is_full(false, MILLISECOND));
+        for _ in 0..600 {
+            while !flow.is_full(false, MILLISECOND) {
+                flow.append(4096, MILLISECOND);
+            }
+            flow.acknowledge(flow.acknowledged() + (128 << 10), MILLISECOND);
+        }
+        assert!(flow.backlog() <= WINDOW.0, "{}", flow.backlog());
     }
 
     proptest! {

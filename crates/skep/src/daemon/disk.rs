@@ -86,9 +86,9 @@ fn large_layers(engine: &Engine) -> Vec<String> {
 
 /// Fails if the file system of a directory has stopped or become read-only, as each does when it cannot write its journal. `writable` are
 /// the paths that have been so: others may be read-only on purpose. The directory is only synced, so an idle disk stays idle.
-fn probe(path: &Path, writable: &mut BTreeSet<PathBuf>) -> io::Result<()> {
+fn probe(path: &Path, files: &Path, writable: &mut BTreeSet<PathBuf>) -> io::Result<()> {
     let mut attempt = || {
-        let dir = File::open(path)?;
+        let dir = File::open(files)?;
         if !fstatvfs(&dir)?.f_flag.contains(StatVfsMountFlags::RDONLY) {
             writable.insert(path.to_owned());
             return dir.sync_all();
@@ -106,7 +106,7 @@ fn probe(path: &Path, writable: &mut BTreeSet<PathBuf>) -> io::Result<()> {
 pub(super) async fn watch_errors(volumes: Arc<VolumeStore>) {
     let mut writable = BTreeSet::new();
     loop {
-        tokio::task::block_in_place(|| volumes.check_disks(&mut |path| probe(path, &mut writable)));
+        tokio::task::block_in_place(|| volumes.check_disks(&mut |path, files| probe(path, files, &mut writable)));
         tokio::time::sleep(INTERVAL).await;
     }
 }

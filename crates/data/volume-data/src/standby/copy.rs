@@ -61,6 +61,11 @@ fn full() -> io::Error {
     io::Error::new(io::ErrorKind::StorageFull, "the disk has too little free space")
 }
 
+/// True if the same change of the files can succeed later.
+fn can_pass(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::ReadOnlyFilesystem)
+}
+
 /// The copy of one volume.
 #[derive(Debug, Default)]
 struct CopiedTree {
@@ -176,7 +181,7 @@ impl VolumeCopies {
     /// they are known with blocks of at least this size.
     pub(super) fn list(&mut self, name: &str, block: u64, offset: u64) -> io::Result<Vec<u8>> {
         if offset == 0 {
-            if self.is_journaled(name) { self.finish() } else { self.apply() }?;
+            if self.is_journaled(name) { self.finish_or_begin_again() } else { self.apply() }?;
             self.tree(name)?.head = None;
             self.passes()?.iter().filter(|(_, of, _)| of == name).try_for_each(|(.., path)| fs::remove_file(path))?;
             // The hashes of smaller blocks could fill the memory.
@@ -281,8 +286,7 @@ impl VolumeCopies {
         for (_, name, path) in self.passes()?.into_iter().filter(|(number, ..)| *number < committed) {
             match self.apply_one(&name, &path) {
                 Ok(()) => fs::remove_file(&path).and_then(|()| self.sync_passes())?,
-                // The same pass can succeed later.
-                Err(e) if matches!(e.kind(), io::ErrorKind::StorageFull | io::ErrorKind::ReadOnlyFilesystem) => return Err(e),
+                Err(e) if can_pass(&e) => return Err(e),
                 Err(e) => return self.invalidate().and(Err(e)),
             }
         }

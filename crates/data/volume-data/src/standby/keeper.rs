@@ -1,6 +1,8 @@
 //! The node that keeps a standby: grants the lease, receives copies, and turns the last one into volumes when it takes over.
 
 use std::io::{self, BufReader};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -49,6 +51,8 @@ struct State {
     error: Option<String>,
     /// The reason why the volumes must not return to their directories. It does not prevent a takeover from a lost primary.
     changed: Option<String>,
+    /// The reason why the copy does not fit into a directory.
+    misfit: Option<String>,
     /// The image of the task, and the time of the last attempt to get it.
     image: Option<(ImageOrder, Arc<ImageFetch>, Duration)>,
     has_changes: bool,
@@ -87,6 +91,7 @@ impl Keeper {
             installation,
             error: None,
             changed: None,
+            misfit: None,
             image: None,
             has_changes: copies.has_changes(),
             is_withdrawn: false,
@@ -180,11 +185,15 @@ impl Keeper {
         let heard = state.lease.since_heartbeat(now).filter(|_time| standby.is_in_sync());
         let age = state.time.map(|time| skep_types::clock::now().since(time).min(heard.unwrap_or(Duration::MAX)));
         let copy = age.map(|age| CopyAge { age, missing: state.lease.missing(age, now), size: state.size });
-        let is_unfit =
-            (state.is_withdrawn && state.lease.is_in_use(now)) || failure.as_ref().is_some_and(|(_, differs)| *differs);
+        let differs = failure.as_ref().is_some_and(|(_, differs)| *differs);
+        let is_unfit = match standby.step {
+            StandbyStep::Current => differs || (state.is_withdrawn && state.lease.is_in_use(now)),
+            StandbyStep::TakingOver => differs && standby.accepted_age.is_none(),
+            StandbyStep::Outdated | StandbyStep::Installing => false,
+        };
         let request = match state.installation {
             Installation::Complete => Some(StepRequest::Switch),
-            _ if is_unfit && standby.step == StandbyStep::Current => Some(StepRequest::MarkOutdated),
+            _ if is_unfit => Some(StepRequest::MarkOutdated),
             _ => state.lease.request(copy.is_some(), now),
         };
         StandbyReport {
@@ -196,7 +205,7 @@ impl Keeper {
             lacks_space: state.lacks_space || failure.is_some_and(|(error, _)| error.kind() == io::ErrorKind::StorageFull),
             has_changes: state.has_changes,
             changed: state.changed.clone(),
-            error: state.error.clone().or(unrelated),
+            error: state.error.clone().or(unrelated).or_else(|| state.misfit.clone()),
             ..StandbyReport::default()
         }
     }
@@ -231,6 +240,18 @@ impl Keeper {
         let after = lock(&self.state).stored.duty.left_at?.after(CLOCK_ERROR).0;
         let mut paths = self.volumes.iter().filter_map(|name| self.around.engine.volumes.directory_path(name));
         paths.find_map(|path| Some(skep_archive::changed_after(&path, after).ok()??.display().to_string()))
+    }
+
+    /// Names a directory on another disk that lacks the space for its volume. A takeover would fail while it replaces the files.
+    fn find_misfit(&self, copies: &VolumeCopies) -> Option<String> {
+        let device = |path: &Path| std::fs::metadata(path).ok().map(|found| found.dev());
+        self.volumes.iter().find_map(|name| {
+            let (path, files) = (self.around.engine.volumes.directory_path(name)?, copies.files(name));
+            (device(&path)? != device(&files)?).then_some(())?;
+            let room = (self.around.free)(&path).ok()?.saturating_add(skep_archive::size(&path).ok()?);
+            let text = || format!("the disk of {} lacks the space for volume {name}: free some there", path.display());
+            (skep_archive::size(&files).ok()? > room).then(text)
+        })
     }
 
     /// Works on the copies, after the previous work has ended.
@@ -311,7 +332,7 @@ impl Keeper {
                 let time = Time(skep_types::clock::now().0.saturating_sub(i64::try_from(age.as_nanos()).unwrap_or(i64::MAX)));
                 let commit = move |keeper: &Self, copies: &mut VolumeCopies| {
                     keeper.accept_changes()?;
-                    if journal.as_ref().is_some_and(|mark| !copies.has_journal(mark)) {
+                    if journal.as_ref().is_some_and(|mark| !copies.has_journal(mark, digests.len())) {
                         return Ok(VolumeAnswer::Missing);
                     }
                     copies.commit(time, &digests, journal).map_err(|e| keeper.failure("store the copy", e))?;
@@ -323,8 +344,9 @@ impl Keeper {
                         state.lease.copied(is_last_of, released);
                     }
                     copies.apply().and_then(|()| copies.compare()).map_err(|e| keeper.failure("update the copy", e))?;
-                    let size = copies.size();
-                    lock(&keeper.state).size = size;
+                    let (size, misfit) = (copies.size(), keeper.find_misfit(copies));
+                    let mut state = lock(&keeper.state);
+                    (state.size, state.misfit) = (size, misfit);
                     Ok(VolumeAnswer::Done)
                 };
                 self.work(commit).await

@@ -2,6 +2,7 @@
 
 mod copies;
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use skep_engine::volumes::MountDuty;
 use skep_engine_api::VolumeLink;
 use skep_task::lease::{HEARTBEAT, JournalHealth, LEASE, PrimaryLease};
 use skep_types::MoveId;
-use skep_types::journal::{JournalMark, SyncRule};
+use skep_types::journal::{JournalMark, PeriodicCause, SyncRule};
 use skep_types::standby::{LeaseAnswer, StandbyDuty, StandbyReport, StandbyStep};
 use skep_types::sync::lock;
 use tokio::sync::{Notify, watch};
@@ -38,6 +39,8 @@ struct State {
     lease: PrimaryLease,
     /// The journal of the last commit.
     journal: Option<JournalMark>,
+    /// The volumes that containers may have changed without a mount since the last copy began.
+    uncopied: BTreeSet<String>,
     /// The standby is idle, and its copy has the last changes. So the volumes need no mounts.
     is_at_rest: bool,
     /// Each container has a lease.
@@ -75,8 +78,19 @@ impl Primary {
         let lease = stored.primary_lease(around.engine.uptime());
         let (errors, tasks) = ([None, None], Vec::new());
         let (journal, is_at_rest) = (None, false);
-        let state =
-            State { stored, lease, journal, is_at_rest, is_enforced: false, errors, link: None, tasks, has_ended: false };
+        let uncopied = volumes.iter().filter(|_name| lease.limit().is_some()).cloned().collect();
+        let state = State {
+            stored,
+            lease,
+            journal,
+            uncopied,
+            is_at_rest,
+            is_enforced: false,
+            errors,
+            link: None,
+            tasks,
+            has_ended: false,
+        };
         let state = Mutex::new(state);
         let writing = Mutex::default();
         let (renewed, is_copy_due) = Default::default();
@@ -113,7 +127,7 @@ impl Primary {
 
     /// Returns the volumes that should have a journal now.
     fn mounted(&self, state: &State) -> Vec<String> {
-        let is_mounted = |name: &&String| self.around.engine.volumes.mounts.state(name).is_some();
+        let is_mounted = |name: &&String| self.around.engine.volumes.is_mounted(name);
         self.volumes.iter().filter(|_name| state.stored.duty.journal_group.is_some()).filter(is_mounted).cloned().collect()
     }
 
@@ -172,16 +186,21 @@ impl Primary {
         self.is_copy_due.notify_one();
     }
 
+    fn is_used(&self, volume: &String) -> bool {
+        !self.around.engine.writers(std::slice::from_ref(volume)).is_empty()
+    }
+
     pub(super) fn report(&self) -> StandbyReport {
         let mut state = lock(&self.state);
         self.check_journal(&mut state);
-        let (version, volumes, duty) = (state.lease.version(), &self.around.engine.volumes, &state.stored.duty);
-        // A volume without a container gets its mount with the next one.
-        let is_periodic = |name: &&String| {
-            let is_used = || !self.around.engine.writers(std::slice::from_ref(name)).is_empty();
-            duty.journal_group.is_some()
-                && volumes.mounts.state(name).is_none()
-                && (volumes.unmountable(name).is_some() || is_used())
+        let (version, volumes) = (state.lease.version(), &self.around.engine.volumes);
+        let is_unmounted = |name: &&String| state.stored.duty.journal_group.is_some() && !volumes.is_mounted(name);
+        let unmounted = Vec::from_iter(self.volumes.iter().filter(is_unmounted));
+        state.uncopied.extend(unmounted.iter().filter(|name| self.is_used(name)).map(|name| (*name).clone()));
+        // Any other volume gets its mount with its next container, and loses nothing until then.
+        let periodic = |name: &String| {
+            let cause = volumes.periodic_cause(name).or(state.uncopied.contains(name).then_some(PeriodicCause::AwaitsRestart));
+            Some((name.clone(), cause?))
         };
         let request = state.lease.request(state.is_enforced, self.now());
         StandbyReport {
@@ -189,12 +208,7 @@ impl Primary {
             version,
             request,
             synchronous: state.stored.journal.as_ref().map(|mark| mark.volumes.clone()).unwrap_or_default(),
-            periodic: self
-                .volumes
-                .iter()
-                .filter(is_periodic)
-                .map(|name| (name.clone(), volumes.periodic_cause(name)))
-                .collect(),
+            periodic: unmounted.into_iter().filter_map(periodic).collect(),
             frozen: if state.lease.has_expired(self.now()) { self.volumes.clone() } else { Vec::new() },
             error: state.errors.iter().flatten().next().cloned(),
             ..StandbyReport::default()
@@ -361,8 +375,8 @@ impl Primary {
         });
         if is_replaced {
             // A program that waits in a sync call cannot be killed.
-            let synchronous = self.volumes.clone();
-            engine.volumes.mounts.set_duty(self.id, MountDuty { kept: Vec::new(), synchronous, rule: SyncRule::Fail });
+            let (kept, synchronous) = (self.volumes.clone(), self.volumes.clone());
+            engine.volumes.mounts.set_duty(self.id, MountDuty { kept, synchronous, rule: SyncRule::Fail });
             engine.volumes.mounts.refresh().await;
             self.generations.iter().for_each(|(volume, generation)| engine.note_takeover(volume, *generation));
             engine.leases.wait_for_starts().await;

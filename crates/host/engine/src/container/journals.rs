@@ -55,15 +55,20 @@ impl Engine {
             };
             let (turn, path) = (self.volume_turns.of(name), PathBuf::from(volume.mountpoint));
             let starts = turn.lock().await;
-            let is_wanted = info.config.labels.contains_key(JOURNAL_LABEL) || mounts.is_required(name);
+            let is_wanted = info.config.labels.contains_key(JOURNAL_LABEL) || mounts.is_kept(name);
             if mounts.state(name).is_some() {
                 // Its server may have died.
                 mounts.refresh().await;
             }
             if is_wanted && mounts.files(&path).mounted().is_none() {
                 let is_used = Arc::strong_count(&starts) > 1 || !self.writers(&[name.to_owned()]).is_empty();
-                let cause = match self.volumes.unmountable(name).or(is_used.then_some(PeriodicCause::AwaitsRestart)) {
+                let cause = match self.volumes.unmountable(name) {
                     Some(cause) => Some(cause),
+                    // The first of these containers knows the cause.
+                    None if is_used => self
+                        .volumes
+                        .periodic_cause(name)
+                        .or(Some(PeriodicCause::MountFailed("another container was using it".into()))),
                     None => self.mount_volume(name, path, info.ids.is_some()).await.err().map(PeriodicCause::MountFailed),
                 };
                 mounts.note_obstacle(name, cause.clone());
@@ -85,12 +90,22 @@ impl Engine {
         volumes.filter_map(|name| Some(self.volumes.get(name).ok()?.mountpoint.into())).collect()
     }
 
+    /// Names a running container that reaches the files of a volume through another of its mounts. It sees no later mount or unmount.
+    fn bystander(&self, name: &str, must_write: bool) -> Option<String> {
+        let path = PathBuf::from(self.volumes.get(name).ok()?.mountpoint);
+        // Tools for monitoring mount all of the data root, and use no volume in it.
+        let is_above = |source: &Path| self.volumes.directory_path(name).is_some() && path.starts_with(source);
+        let reaches = |mount: &MountPoint| {
+            let source = Path::new(&mount.source);
+            (mount.rw || !must_write) && source.is_absolute() && (source.starts_with(&path) || is_above(source))
+        };
+        let mut running = self.containers().into_iter().filter(|container| container.has_started()).map(|one| one.info());
+        running.find(|other| other.mounts.iter().any(reaches)).map(|other| other.name.trim_start_matches('/').to_owned())
+    }
+
     async fn mount_volume(&self, name: &str, path: PathBuf, needs_id_maps: bool) -> std::result::Result<(), String> {
-        let writes = |mount: &MountPoint| mount.kind == "bind" && mount.rw && Path::new(&mount.source).starts_with(&path);
-        let running =
-            self.containers().into_iter().filter(|container| container.has_started()).map(|container| container.info());
-        if let Some(other) = running.into_iter().find(|other| other.mounts.iter().any(writes)) {
-            return Err(format!("the container {} has its directory as a bind mount", other.name.trim_start_matches('/')));
+        if let Some(other) = self.bystander(name, true) {
+            return Err(format!("the container {other} could already write to its directory"));
         }
         let (mounts, volume) = (Arc::clone(&self.volumes.mounts), name.to_owned());
         blocking(move || mounts.mount(&volume, &path, needs_id_maps)).await.map_err(|error| {
@@ -113,7 +128,8 @@ impl Engine {
         for name in self.volumes.mounts.removable(even_kept) {
             let (turn, mounts) = (self.volume_turns.of(&name), Arc::clone(&self.volumes.mounts));
             let Ok(starts) = turn.try_lock() else { continue };
-            if Arc::strong_count(&starts) == 1 && self.writers(std::slice::from_ref(&name)).is_empty() {
+            let is_unused = self.writers(std::slice::from_ref(&name)).is_empty() && self.bystander(&name, false).is_none();
+            if Arc::strong_count(&starts) == 1 && is_unused {
                 // While a program of the host uses it, each check tries again.
                 let _ = blocking(move || mounts.unmount(&name, false)).await;
             }

@@ -50,7 +50,7 @@ impl StoredDuty {
         let StandbyDuty { standby, journal_group, .. } = &self.duty;
         let synchronous = self.journal.as_ref().filter(|_mark| is_bound).map(|mark| mark.volumes.clone());
         let kept = if journal_group.is_some() || synchronous.is_some() { standby.volumes.clone() } else { Vec::new() };
-        let rule = if synchronous.is_some() { SyncRule::Wait } else { SyncRule::Alone };
+        let rule = if is_bound && !kept.is_empty() { SyncRule::Wait } else { SyncRule::Alone };
         MountDuty { kept, synchronous: synchronous.unwrap_or_default(), rule }
     }
 

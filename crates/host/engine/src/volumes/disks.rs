@@ -17,9 +17,12 @@ pub(super) struct DiskErrors {
 }
 
 impl VolumeStore {
-    /// Checks each disk, and announces a change. `probe` fails for a directory on a disk that fails. Blocks.
-    pub fn check_disks(&self, probe: &mut dyn FnMut(&Path) -> io::Result<()>) {
-        let mut error = |path: &Path| probe(path).err().map(|error| format!("{}: {error}", path.display()));
+    /// Checks each disk, and announces a change. `probe` gets a directory and the path by which to open it, and fails if its disk does.
+    /// Blocks.
+    pub fn check_disks(&self, probe: &mut dyn FnMut(&Path, &Path) -> io::Result<()>) {
+        // A sync through a mount would wait for the standby.
+        let mut error =
+            |path: &Path| probe(path, &self.mounts.files(path)).err().map(|error| format!("{}: {error}", path.display()));
         // The volumes may have a disk of their own.
         let root = self.root.parent().and_then(&mut error).or_else(|| error(&self.root));
         let stored = crate::lock(&self.directories).clone();
@@ -64,7 +67,7 @@ mod tests {
         crate::lock(&volumes.directories).values_mut().for_each(|stored| stored.directory.is_on_other_disk = true);
         let cases = [(media, [false, true]), (data.join("volumes"), [true; 2]), (data, [true; 2]), ("/".into(), [false; 2])];
         for (failing, expected) in cases {
-            volumes.check_disks(&mut |path| if path == failing { Err(io::Error::other("broken")) } else { Ok(()) });
+            volumes.check_disks(&mut |path, _| if path == failing { Err(io::Error::other("broken")) } else { Ok(()) });
             assert_eq!(["pg", "media"].map(|name| volumes.report().by_name[name].has_failed), expected);
             let admit =
                 |name: &str| volumes.admit(&VolumeClaim { name: name.to_owned(), generation: 1, files: ClaimedFiles::Any });

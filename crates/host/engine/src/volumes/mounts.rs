@@ -28,14 +28,14 @@ const STARTING: (Duration, Duration) = (Duration::from_secs(20), Duration::from_
 /// Time for which the state is not read again. All standbys of a host look at it at about the same time.
 const FRESH: Duration = Duration::from_millis(100);
 
-/// What a standby needs of the mounts of its volumes on the primary.
+/// The needs that a standby has of the mounts of its volumes on the primary.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MountDuty {
     /// The volumes that stay mounted without a container, so that their journal continues.
     pub kept: Vec<String>,
-    /// The volumes whose sync calls follow `rule`. No container may use them without the mount.
+    /// The volumes that no container may use without the mount.
     pub synchronous: Vec<String>,
-    /// The rule for their sync calls.
+    /// The rule for the sync calls of all. One that is mounted later has no journal, so its calls wait until the standby is outdated.
     pub rule: SyncRule,
 }
 
@@ -75,6 +75,8 @@ struct Known {
     /// The number of changes of `duties`, and how many of them `mounted` reflects.
     changes: (u64, u64),
     read: Option<Instant>,
+    /// The server of the previous daemon has not answered yet.
+    is_adopting: bool,
     /// The reasons why the last starts of containers have not mounted their volumes.
     obstacles: BTreeMap<String, PeriodicCause>,
     /// The mount points that were found without a server, with the time of their removal.
@@ -83,8 +85,11 @@ struct Known {
 
 impl Known {
     fn rule(&self, volume: &str) -> SyncRule {
-        let own = self.duties.values().filter(|duty| duty.synchronous.iter().any(|name| name == volume));
-        own.map(|duty| duty.rule).find(|rule| *rule != SyncRule::Alone).unwrap_or_default()
+        self.duties_of(volume).map(|duty| duty.rule).find(|rule| *rule != SyncRule::Alone).unwrap_or_default()
+    }
+
+    fn duties_of(&self, volume: &str) -> impl Iterator<Item = &MountDuty> {
+        self.duties.values().filter(move |duty| duty.kept.iter().any(|name| name == volume))
     }
 }
 
@@ -107,6 +112,7 @@ impl VolumeMounts {
         // The rules are not known yet, so none is sent.
         let adopted = mounts.read(&mut client, BTreeMap::new()).and_then(|()| mounts.remove_dead());
         if let Err(error) = adopted {
+            lock(&mounts.known).is_adopting = true;
             tracing::warn!(%error, "volumes: the server of the mounts does not answer; trying again");
         }
         drop(client);
@@ -199,7 +205,7 @@ impl VolumeMounts {
         self.read(client, rules)?;
         let mut known = lock(&self.known);
         (known.changes.1, known.read) = (changes, Some(Instant::now()));
-        let has_fewer = known.mounted.len() < before;
+        let has_fewer = std::mem::take(&mut known.is_adopting) || known.mounted.len() < before;
         drop(known);
         if has_fewer { self.remove_dead() } else { Ok(()) }
     }
@@ -209,10 +215,11 @@ impl VolumeMounts {
         let _turn = self.refreshing.lock().await;
         {
             let mut known = lock(&self.known);
-            if known.mounted.is_empty() {
+            let has_none = known.mounted.is_empty() && !known.is_adopting;
+            if has_none {
                 known.changes.1 = known.changes.0;
             }
-            let is_fresh = known.mounted.is_empty() || known.read.is_some_and(|read| read.elapsed() < FRESH);
+            let is_fresh = has_none || known.read.is_some_and(|read| read.elapsed() < FRESH);
             if is_fresh && known.changes.0 == known.changes.1 {
                 return;
             }
@@ -251,13 +258,17 @@ impl VolumeMounts {
     /// Returns the mounted volumes that no standby keeps, or with `even_kept`, all.
     pub(crate) fn removable(&self, even_kept: bool) -> Vec<String> {
         let known = lock(&self.known);
-        let is_kept = |volume: &&String| known.duties.values().any(|duty| duty.kept.contains(volume));
-        known.mounted.keys().filter(|volume| even_kept || !is_kept(volume)).cloned().collect()
+        known.mounted.keys().filter(|volume| even_kept || known.duties_of(volume).next().is_none()).cloned().collect()
+    }
+
+    /// True if a standby needs the mount of a volume.
+    pub(crate) fn is_kept(&self, volume: &str) -> bool {
+        lock(&self.known).duties_of(volume).next().is_some()
     }
 
     /// True if a container must not use a volume without its mount.
     pub(crate) fn is_required(&self, volume: &str) -> bool {
-        lock(&self.known).rule(volume) != SyncRule::Alone
+        lock(&self.known).duties_of(volume).any(|duty| duty.synchronous.iter().any(|name| name == volume))
     }
 
     /// Returns the reason why the last start of a container has not mounted a volume.

@@ -10,7 +10,7 @@ use skep_types::JournalId;
 use skep_types::journal::JournalMark;
 use skep_types::sync::lock;
 
-use super::{CopiedTree, CopyRecord, VolumeCopies, refused};
+use super::{CopiedTree, CopyRecord, VolumeCopies, can_pass, refused};
 
 const JOURNALS: &str = "journals";
 
@@ -95,9 +95,12 @@ impl VolumeCopies {
         new.ok_or_else(|| refused("the journal is not new"))?.add_names(piece, &self.names)
     }
 
-    /// True if a journal works, and is on the disk up to a mark.
-    pub(in crate::standby) fn has_journal(&self, mark: &JournalMark) -> bool {
-        self.journals.find(mark.id).is_some_and(|journal| journal.failure().is_none() && journal.synced() >= mark.position)
+    /// True if a journal works, is on the disk up to a mark, and has files to continue after a commit with this many digests. A primary
+    /// whose daemon was killed before the first commit does not know that.
+    pub(in crate::standby) fn has_journal(&self, mark: &JournalMark, digests: usize) -> bool {
+        let works = |journal: Arc<JournalCopy>| journal.failure().is_none() && journal.synced() >= mark.position;
+        let has_files = self.mark().is_some_and(|known| known.id == mark.id) || digests == self.names.len();
+        has_files && self.journals.find(mark.id).is_some_and(works)
     }
 
     /// Lets the journal change the files. The passes before it must be applied.
@@ -122,6 +125,14 @@ impl VolumeCopies {
             }
         }
         self.remove_journals()
+    }
+
+    /// Like [`finish`](Self::finish), for a primary that can send all files again. An error that would last ends the copy.
+    pub(super) fn finish_or_begin_again(&mut self) -> io::Result<()> {
+        match self.finish() {
+            Err(e) if self.record.is_some() && !can_pass(&e) => self.invalidate().and(Err(e)),
+            result => result,
+        }
     }
 
     fn remove_journals(&self) -> io::Result<()> {

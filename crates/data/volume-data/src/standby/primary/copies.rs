@@ -1,16 +1,19 @@
 //! Decides when a primary sends a copy. For volumes with a journal, a copy only confirms that the standby has it.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use skep_engine::error::Result;
 use skep_engine_api::VolumeLink;
 use skep_task::lease::{HEARTBEAT, LastCopy};
+use skep_types::Time;
 use skep_types::backoff::Backoff;
 use skep_types::standby::{CopyTimes, StandbyStep};
 use skep_types::sync::lock;
 
 use super::{Handover, POLL, Primary};
+use crate::moving::blocking;
 use crate::standby::rounds::{Freeze, Rounds};
 
 /// Delay after the first failed copy. It doubles up to the interval of the copies, because each attempt freezes the containers.
@@ -21,6 +24,11 @@ const REPORTED_FAILURES: u32 = 2;
 const MARGIN: Duration = Duration::from_secs(5);
 /// Interval at which a last copy is sent again. A standby that restarts forgets that it has one.
 const AGAIN: Duration = Duration::from_secs(10);
+
+/// The search for a first change takes at most this fraction of the time.
+const SEARCH_SHARE: u32 = 200;
+/// Pause of that search after it has caused a copy. Times can change again and again while the contents stay.
+const SEARCH_PAUSE: Duration = Duration::from_secs(5);
 
 /// The circumstances whose beginning makes a copy due at once.
 #[derive(Debug, Clone, Copy, Default)]
@@ -54,7 +62,7 @@ impl Primary {
         }
         self.around.engine.end_holds(&self.volumes).await;
         let (mut due, mut failures, mut known) = (Duration::ZERO, 0u32, Occasions::default());
-        let mut handover = self.handover.subscribe();
+        let (mut handover, mut copied, mut search) = (self.handover.subscribe(), skep_types::clock::now(), Duration::ZERO);
         loop {
             let request = async { handover.wait_for(|state| *state == Handover::Requested).await.is_ok() };
             tokio::select! {
@@ -72,8 +80,16 @@ impl Primary {
             // The interval may have become shorter.
             due = due.min(began + times.interval);
             if began < due && !is_new {
-                continue;
+                if began < search {
+                    continue;
+                }
+                let has_changed = self.has_first_change(copied).await;
+                search = self.now() + if has_changed { SEARCH_PAUSE } else { (self.now() - began) * SEARCH_SHARE };
+                if !has_changed {
+                    continue;
+                }
             }
+            copied = skep_types::clock::now();
             let error = match self.send_copy(&mut rounds, now.last.map_or(Freeze::Briefly(times), Freeze::ForGood)).await {
                 Ok(frozen) => {
                     // The next copy arrives before this one is too old. The first ones take much longer than later ones.
@@ -98,6 +114,19 @@ impl Primary {
             };
             lock(&self.state).errors[1] = error;
         }
+    }
+
+    /// True if files that have never changed have done so after a time. Until a copy shows that, the standby takes over without consent.
+    async fn has_first_change(&self, after: Time) -> bool {
+        let paths = {
+            let standby = &lock(&self.state).stored.duty.standby;
+            let watched = standby.periodic.iter().filter(|(_, cause)| cause.is_static() && !standby.has_changes);
+            Vec::from_iter(watched.filter_map(|(name, _)| self.around.engine.volumes.directory_path(name)))
+        };
+        // The kernel rounds the times of files down.
+        let after = after.0 - 20_000_000;
+        let has_changed = move |path: &PathBuf| skep_archive::changed_after(path, after).is_ok_and(|found| found.is_some());
+        !paths.is_empty() && blocking(move || Ok(paths.iter().any(has_changed))).await.unwrap_or(false)
     }
 
     /// Returns the times of the copies and the present occasions. `None` if no copy may be sent now.
@@ -143,8 +172,11 @@ impl Primary {
     }
 
     async fn commit(&self, rounds: &mut Rounds, link: &dyn VolumeLink, freeze: Freeze) -> Result<Duration> {
+        let unused = Vec::from_iter(self.volumes.iter().filter(|name| !self.is_used(name)));
         let result = rounds.commit(link, freeze, |last| lock(&self.state).lease.has_stayed_frozen(last)).await;
-        lock(&self.state).journal = rounds.journal().cloned();
+        let mut state = lock(&self.state);
+        state.journal = rounds.journal().cloned();
+        state.uncopied.retain(|name| result.is_err() || !unused.contains(&name));
         result
     }
 
