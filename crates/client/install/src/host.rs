@@ -41,7 +41,7 @@ const ADD: &str = "
     --leave-other bool Let hosts leave another swarm
     --new string Start a new swarm on the hosts, and select it as the context with this name
     --parallel uint Number of hosts to set up at the same time (default 16)
-    --role string Role of the nodes (worker, manager) (default worker; a new swarm gets up to three managers)";
+    --role string Role of the nodes (worker, manager, or witness: a manager without tasks) (default worker; a new swarm gets up to three managers)";
 const CLOUD_INIT: &str = "
     --for duration Time until the join token expires (default 1h)
     --role string Role of the nodes (worker, manager) (default worker)
@@ -77,6 +77,7 @@ pub(super) const GROUP: Command = Command::group(
         .with_examples(&[
             "host add root@10.0.0.2 admin@10.0.0.3",
             "host add --role manager root@10.0.0.4 root@10.0.0.5",
+            "host add --role witness root@10.0.0.6",
             "host add --label zone=a --file hosts.txt",
             "host add --new prod --package skep.tar.xz root@10.0.0.1 root@10.0.0.2 root@10.0.0.3",
         ]),

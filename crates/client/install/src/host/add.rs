@@ -121,6 +121,8 @@ struct Adding<'a> {
     managers: Vec<String>,
     /// The requested role, if the user has chosen one.
     role: Option<&'a str>,
+    /// The hosts only vote: they are managers that are drained from the start.
+    is_witness: bool,
     advertise: &'a str,
     dry_run: bool,
     from_docker: bool,
@@ -214,9 +216,15 @@ impl<'a> Adding<'a> {
         matches: &'a Matches,
         targets: &[TargetHost],
     ) -> Result<Self, Failure> {
-        let role = matches.text("role");
+        let is_witness = matches.text("role") == Some("witness");
+        let role = if is_witness { Some("manager") } else { matches.text("role") };
+        if is_witness && new.is_some() {
+            return Err(Failure::new(
+                "a witness runs no tasks: start the swarm on the servers with --role manager, then add it",
+            ));
+        }
         if role.is_some_and(|role| !matches!(role, "worker" | "manager")) {
-            return Err(Failure::new("invalid --role: expected worker or manager"));
+            return Err(Failure::new("invalid --role: expected worker, manager or witness"));
         }
         let advertise = matches.text_or_empty("advertise-addr");
         if targets.len() > 1 && advertise.parse::<std::net::IpAddr>().is_ok() {
@@ -232,6 +240,7 @@ impl<'a> Adding<'a> {
             managers: Vec::new(),
             nodes: Vec::new(),
             role,
+            is_witness,
             advertise,
             dry_run: matches.on("dry-run"),
             from_docker: matches.on("from-docker"),
@@ -360,11 +369,18 @@ impl<'a> Adding<'a> {
             if steps.contains(&JoinStep::Migrate) {
                 return Ok(HostOutcome::Changed("migrated from Docker".to_owned()));
             }
+            if self.is_witness && found["Spec"]["Role"] == "manager" && found["Spec"]["Availability"] != "drain" {
+                let name = text(&found["Description"]["Hostname"]);
+                return Err(vec![format!(
+                    "is already a manager with tasks: run 'skep node update --availability drain {name}'"
+                )]);
+            }
             let desired = if founding.is_some() { Some("manager") } else { self.role };
             return member_outcome(&found, desired, labeled).map_err(one);
         }
         let action = if founding.is_some() { "created the swarm" } else { "joined" };
-        Ok(HostOutcome::Changed(format!("{action} as {} ({summary})", text(&found["Spec"]["Role"]))))
+        let role = if self.is_witness { "witness" } else { text(&found["Spec"]["Role"]) };
+        Ok(HostOutcome::Changed(format!("{action} as {role} ({summary})")))
     }
 
     async fn run(
@@ -401,6 +417,7 @@ impl<'a> Adding<'a> {
                     let token = join_token(self.app, role, TOKEN_LIFETIME, 1).await?;
                     let body = json!({
                         "ListenAddr": "0.0.0.0:2377", "AdvertiseAddr": advertise, "RemoteAddrs": self.managers, "JoinToken": token,
+                        "Availability": if self.is_witness { "drain" } else { "active" },
                     });
                     host.call("POST", "/swarm/join", Some(&body)).await.map_err(|e| e.to_string())
                 })

@@ -89,7 +89,7 @@ mod long {
         }
         wait("a standby and a backup of the database", || {
             let (_, status) = w.run(LAPTOP, "skep swarm status; skep volume backups shop_data --format '{{.Volume}} is saved'");
-            that(status.contains("loses up to") && status.contains("shop_data is saved"), status)
+            that(status.contains("keeps every commit") && status.contains("shop_data is saved"), status)
         });
         ok(w, LAPTOP, "[ ! -e /var/lib/skep ] && [ ! -e /run/skep ]");
     }
@@ -134,5 +134,11 @@ mod long {
         ok(w, LAPTOP, "echo newer >> site/skep; (cd site; sha256sum skep > SHA256SUMS)");
         assert!(ok(w, LAPTOP, "skep host upgrade --package site/skep node4").contains("node4: upgraded"));
         assert_eq!(ok(w, "node4", "sha256sum < /usr/local/bin/skep"), ok(w, LAPTOP, "sha256sum < site/skep"));
+
+        let witness = "skep host add --role witness --package site/skep root@192.0.2.14";
+        fails(w, LAPTOP, witness, &["is already a manager with tasks"]);
+        ok(w, LAPTOP, "skep host rm --force --delete-data node4");
+        assert!(ok(w, LAPTOP, witness).contains("joined as witness"));
+        assert_eq!(ok(w, LAPTOP, "skep node inspect -f '{{.Spec.Role}} {{.Spec.Availability}}' node4").trim(), "manager drain");
     }
 }
