@@ -427,6 +427,8 @@ pub enum Notice {
         /// The number in the files.
         requested: u64,
     },
+    /// It restarts, so that its volumes are mounted.
+    GetsJournal,
     /// It was added after the version, and stays.
     AddedLater,
     /// It is a migration, which a rollback does not run again.

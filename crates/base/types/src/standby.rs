@@ -78,6 +78,9 @@ pub struct Standby {
     /// All tasks had ended before the step began. If it is current, the copy has their last changes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_idle: bool,
+    /// Start of a planned handover. The tasks on the primary stop, and their successors wait.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub handover: Option<Time>,
     /// The volumes whose sync calls wait for the node with the copy. Empty while the standby is outdated.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub synchronous: Vec<String>,
@@ -108,6 +111,7 @@ impl Standby {
             accepted_age: None,
             is_manual: false,
             is_idle: false,
+            handover: None,
             synchronous: Vec::new(),
             periodic: BTreeMap::new(),
             has_changes: false,

@@ -1,6 +1,9 @@
 //! The managers' status of the data, as clients get it.
 
-use skep_own_api::data::{BackupData, CheckData, DataProblem, DataReport, ServiceData, StandbyData, Verdict, VolumeData};
+use skep_own_api::data::{
+    BackupData, CheckData, DataProblem, DataReport, Restart, ServiceData, StandbyData, Verdict, VolumeData,
+};
+use skep_plan::standby::JournalRestart;
 pub use skep_plan::status::DataStatus;
 use skep_plan::status::{self, BackupStatus, Gaps, Problem, ServiceStatus, SlotStatus, VolumeStatus};
 use skep_types::Time;
@@ -30,6 +33,10 @@ pub fn report(status: &DataStatus) -> DataReport {
         standbys: service.slots.iter().filter_map(standby).collect(),
         unrecorded: service.unrecorded.iter().map(problem).collect(),
         lacks: lacks(&service.name, &service.gaps),
+        restart: service.restart.map(|restart| match restart {
+            JournalRestart::Task => Restart::Service,
+            JournalRestart::Users => Restart::Stack,
+        }),
     };
     DataReport {
         volumes: status.volumes.iter().map(volume).collect(),

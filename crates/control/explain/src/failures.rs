@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use skep_own_api::forecast::{Forecast, TaskEffect};
 use skep_own_api::swarm::{LossProblem, NodeLoss};
-use skep_plan::status::StandbyRequest;
+use skep_plan::status::{Problem, Reason, StandbyRequest};
 use skep_types::NodeId;
 use skep_types::control::NodeView;
 use skep_types::object::{Node, Service};
@@ -235,7 +235,14 @@ fn protected<'a>(service: &Service, node: NodeId, swarm: &Swarm<'a>) -> Vec<&'a 
 fn failover(service: &Service, node: NodeId, swarm: &Swarm<'_>) -> Option<String> {
     let StandbyRequest::Wanted(interval) = swarm.status(service).request else { return None };
     let (name, span) = (&service.spec.name, skep_options::standby::span);
-    Some(match protected(service, node, swarm).iter().map(|standby| standby.late).max()? {
+    let standbys = protected(service, node, swarm);
+    let keeps_data = standbys.iter().all(|standby| !standby.synchronous.is_empty() && standby.at_risk().next().is_none());
+    Some(match standbys.iter().map(|standby| standby.late).max()? {
+        _ if standbys.iter().all(|standby| standby.is_in_sync()) => format!("{name} fails over, and keeps every commit"),
+        _ if keeps_data => {
+            let volumes = Vec::from_iter(standbys.iter().flat_map(|standby| standby.synchronous.iter().cloned()));
+            format!("{name} fails over, and keeps every commit in {}", listed(&volumes))
+        }
         Some(age) => format!("{name} fails over, and loses over {} of changes: its standby is late", span(age)),
         None => format!("{name} fails over, and loses up to {} of changes", span(interval)),
     })
@@ -251,12 +258,16 @@ fn has_own_volume(service: &Service) -> bool {
 /// Says why no standby takes over from a node.
 fn without_standby(service: &Service, node: NodeId, swarm: &Swarm<'_>) -> String {
     let status = swarm.status(service);
+    let needs_consent = |problem: &&Problem| problem.reason == Reason::StandbyPeriodic;
     let text = match status.request {
         StandbyRequest::Unset if let Some(cause) = &status.gaps.no_standby => return format!("It gets no standby: {cause}"),
         StandbyRequest::Unset => "For a standby, add the label skep.volume.copies: 2, or run skep protect",
         StandbyRequest::Declined => "For a standby, add the label skep.volume.copies: 2",
         _ if let Some(cause) = status.slots.iter().filter(|slot| slot.is_current()).find_map(|slot| slot.manual_cause()) => {
             return format!("Its standby takes over only with skep volume use: {cause}");
+        }
+        _ if let Some(problem) = status.slots.iter().flat_map(|slot| &slot.problems).find(needs_consent) => {
+            return format!("It fails over after this step: {}", problem.remedy.as_deref().unwrap_or_default());
         }
         _ if !protected(service, node, swarm).is_empty() => "The node of its standby could not run it",
         _ if status.slots.iter().all(|slot| slot.standby.is_none()) => {

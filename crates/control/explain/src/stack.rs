@@ -131,6 +131,7 @@ pub fn notice(name: &str, notice: &Notice) -> String {
             "{name} has {replicas} replicas, not {requested}: its load determines the number ({SCALE_MAX}). To prepare for more load, \
              raise {SCALE_MIN}"
         ),
+        Notice::GetsJournal => format!("service {name} restarts once, so that its standby gets every commit"),
         Notice::AddedLater => {
             format!("service {name} was added later and stays: `stack rollback --prune` or `service rm` removes it")
         }

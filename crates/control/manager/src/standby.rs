@@ -12,6 +12,7 @@ use skep_plan::standby::{StandbyReports, add_ends, is_calm, orders, unanswered};
 use skep_state::{NodeTag, Op, Store};
 use skep_types::moving::{VolumeAction, VolumeOrder};
 use skep_types::object::NodeState;
+use skep_types::spec::Availability;
 use skep_types::standby::{CopyAge, Standby, StandbyOrders, StandbyReport, StandbyStep};
 use skep_types::sync::lock;
 use skep_types::volume_set::VolumeSet;
@@ -22,6 +23,7 @@ use crate::error::WriteError;
 use crate::links::VolumeClient;
 use crate::moving::{client, send};
 use crate::shared::Shared;
+use crate::topics::Topic;
 
 /// Interval without any standby. Nodes may still have the files of earlier ones.
 const IDLE: Duration = Duration::from_secs(2);
@@ -65,6 +67,7 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
     let mut due = Instant::now();
     // The tables of the last orders, and the time until which these are recent.
     let mut ordered = (0, due);
+    let mut nodes = shared.tables.topics.watch(Topic::Nodes);
     loop {
         tokio::select! {
             biased;
@@ -95,6 +98,11 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
                 }
                 due = if decide(shared).await { Instant::now() } else { next_time(shared) };
             }
+            Ok(()) = nodes.changed() => {
+                if is_drain_waiting(&shared.store()) {
+                    due = due.min(Instant::now() + URGENT);
+                }
+            }
         }
     }
 }
@@ -124,10 +132,17 @@ fn note(
     has_request
 }
 
+/// True if a drain stops a task whose handover has not begun.
+fn is_drain_waiting(store: &Store) -> bool {
+    let is_drained = |node| store.node(node).is_some_and(|node| node.spec.availability == Availability::Drain);
+    store.standbys().any(|(_, standby)| standby.handover.is_none() && is_drained(standby.primary))
+}
+
 fn next_time(shared: &Shared) -> Instant {
     let (store, now) = (shared.store(), shared.clock.now());
     let is_urgent = |standby: &Standby| {
-        matches!(standby.step, StandbyStep::TakingOver | StandbyStep::Installing) && now.since(standby.since) < TAKEOVER
+        let takeover = matches!(standby.step, StandbyStep::TakingOver | StandbyStep::Installing).then_some(standby.since);
+        takeover.or(standby.handover).is_some_and(|began| now.since(began) < TAKEOVER)
     };
     if store.standbys().any(|(_, standby)| is_urgent(standby)) {
         return Instant::now() + URGENT;

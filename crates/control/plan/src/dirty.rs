@@ -150,6 +150,8 @@ impl Dirty {
                     self.services.extend(state.service);
                     self.nodes.extend([state.from, state.to]);
                 }
+                let leaving = new.iter().filter_map(|set| set.standby.as_ref()).filter(|standby| standby.handover.is_some());
+                self.nodes.extend(leaving.map(|standby| standby.primary));
             }
             Change::Task { old, new, .. } => {
                 if needs_planning(old.as_deref(), new.as_deref()) {
@@ -241,6 +243,7 @@ fn set_inputs(set: &VolumeSet) -> impl PartialEq + Default + use<> {
     (
         set.volume_move.as_ref().map(|state| (state.id, state.step, state.is_confirmed, state.error.is_some())),
         set.standby.as_ref().map(|standby| (standby.id, standby.step, standby.is_manual, standby.error.is_some())),
+        set.standby.as_ref().and_then(|standby| standby.handover),
     )
 }
 

@@ -11,7 +11,7 @@ use crate::constraint::admits;
 use crate::create::{TaskSlot, create};
 use crate::draft::Draft;
 use crate::slot::{Slot, ended_on_its_own, read_slot};
-use crate::{drain, group, has_stopped, is_node_lost, moving, volume};
+use crate::{drain, group, has_stopped, is_node_lost, moving, standby, volume};
 
 /// Maximum time that a replacement waits for the previous task to stop.
 pub(crate) const STOP_WAIT: Duration = Duration::from_secs(60);
@@ -96,14 +96,15 @@ struct Loss {
 
 /// True if an assigned task must continue with other files of its volumes.
 fn must_move(draft: &Draft<'_>, task: &Task) -> bool {
-    task.must_move() || (!task.status.state.is_terminal() && volume::is_displaced(&draft.tables, task))
+    let is_displaced = || volume::is_displaced(&draft.tables, task) || standby::holds(&draft.tables, task);
+    task.must_move() || (!task.status.state.is_terminal() && is_displaced())
 }
 
 /// Checks whether a task that should be running must be replaced.
 fn loss(draft: &Draft<'_>, service: &Service, task: &Task) -> Option<Loss> {
     let given = if task.status.state >= TaskState::Assigned { task.node } else { None };
     if given.is_some() && must_move(draft, task) {
-        let is_moving = moving::holds(&draft.tables, task);
+        let is_moving = moving::holds(&draft.tables, task) || standby::holds(&draft.tables, task);
         let reason = if is_moving { MOVING } else { "the swarm continues with other files of its volume" };
         return Some(Loss { reason: Some(reason), at_once: true });
     }

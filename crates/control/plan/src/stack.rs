@@ -23,9 +23,10 @@ pub mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use skep_options::standby::{SYNC, is_requested};
 use skep_state::Store;
 use skep_types::object::{Service, TaskState};
-use skep_types::spec::RestartCondition;
+use skep_types::spec::{RestartCondition, ServiceSpec};
 use skep_types::stack::{STOPPED_LABEL, Stack};
 use skep_types::stack_plan::{
     Notice, PlacementCause, Question, ServiceAction, ServicePlan, StackGoal, StackPlan, StackService, StackSpec, TaskEffects,
@@ -42,6 +43,7 @@ pub(crate) use self::ties::host_need;
 pub use self::ties::simulate_adoption;
 use crate::deploy::{is_between_attempts, runs_at_each_update};
 use crate::protection;
+use crate::standby::{JournalRestart, awaited_restart, wants_journal};
 
 /// Returns the changes that bring a stack to its goal. `history` reads the versions that must stay usable, which few plans need.
 ///
@@ -167,6 +169,10 @@ fn plan_services(store: &Store, services: &[StackService], plan: &mut StackPlan)
             } else if compare::has_other_build(&old.spec, &spec, plan.version.is_some()) {
                 spec.task.force_update = spec.task.force_update.wrapping_add(1);
                 ServiceAction::Update
+            } else if needs_mount(store, old, &spec) {
+                plan.notices.push((spec.name.clone(), Notice::GetsJournal));
+                spec.task.force_update = spec.task.force_update.wrapping_add(1);
+                ServiceAction::Update
             } else if compare::is_equivalent(&old.spec, &spec) {
                 // Another spelling of the same settings would replace the tasks.
                 let credentials = spec.task.registry_auth.take();
@@ -181,6 +187,13 @@ fn plan_services(store: &Store, services: &[StackService], plan: &mut StackPlan)
         let after = service.after.clone();
         plan.services.push(ServicePlan { action, old, spec, after, effects: TaskEffects::default(), interruption });
     }
+}
+
+/// True if a new task would give the volumes of a service their journal. A change of labels alone replaces none.
+fn needs_mount(store: &Store, old: &Service, spec: &ServiceSpec) -> bool {
+    let is_off = spec.labels.get(SYNC).is_some_and(|value| value.trim() == "off");
+    let is_new = is_requested(&spec.labels) && !wants_journal(store, old) && old.spec.mode.replicas() > 0;
+    !is_off && (is_new || awaited_restart(store, old) == Some(JournalRestart::Task))
 }
 
 /// Gives new tasks to unchanged services that have failed for good, to failed jobs, and to services that follow a changed one.

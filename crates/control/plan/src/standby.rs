@@ -5,6 +5,7 @@
 
 mod directory;
 mod ends;
+mod handover;
 mod journal;
 mod late;
 mod manual;
@@ -32,10 +33,11 @@ use crate::protection::has_previous_manager;
 use crate::sets::{self, Source, Users, policy};
 use crate::slot;
 use crate::volume::{self, Ties, User, is_returning};
-pub(crate) use directory::{expected_return, is_in_use as uses_directory};
+pub(crate) use directory::{expected_return, is_in_use as uses_directory, taken_from};
 pub use ends::add_ends;
-pub(crate) use journal::needs_consent;
-pub use journal::wants_journal;
+pub(crate) use handover::holds;
+pub use journal::{JournalRestart, awaited_restart, is_switching, wants_journal};
+pub(crate) use journal::{needs_consent, restart_for};
 pub(crate) use manual::cause as manual_cause;
 pub use manual::{for_nodes, may_keep, set_manual};
 pub use step::{PrimaryState, StandbyFacts, StandbyVerdict, judge_standby};
@@ -531,8 +533,10 @@ pub(crate) fn advance(
     // The report that makes a standby current must already prevent its return.
     let changed = report(old.node).map_or(&old.changed, |report| &report.changed).as_ref().map(|path| brief(path, MAX_ERROR));
     let old = &journal::with_kinds(Standby { changed, ..old.clone() }, report(old.primary), report(old.node));
+    let primary = reported_state(store, old, report(old.primary), now);
     let facts = StandbyFacts {
-        primary: reported_state(store, old, report(old.primary), now),
+        primary,
+        has_tasks: primary == PrimaryState::Leaving && handover::has_tasks(store, old),
         can_run: can_take_over(store, users, old),
         is_manual,
         elapsed: now.since(old.since),
@@ -552,7 +556,7 @@ pub(crate) fn advance(
     let verdict = judge_standby(old, &facts);
     let is_given_up =
         matches!(verdict, StandbyVerdict::End | StandbyVerdict::Enter(StandbyStep::Current | StandbyStep::Outdated));
-    if is_given_up && matches!(old.step, StandbyStep::TakingOver | StandbyStep::Installing) {
+    if is_given_up && (old.handover.is_some() || matches!(old.step, StandbyStep::TakingOver | StandbyStep::Installing)) {
         directory::note_failure(store, set, old);
     }
     match verdict {
@@ -584,5 +588,6 @@ pub(crate) fn advance(
     }
     standby.is_idle &= is_idle;
     set_manual(&mut standby, is_manual);
+    standby.handover = handover::start(&standby, &facts, now);
     set.standby = Some(standby);
 }

@@ -19,7 +19,7 @@ use skep_types::stamp::ClaimedFiles;
 use skep_types::volume_record::VolumeRecord;
 use skep_types::{NodeId, ServiceId, Time};
 
-use crate::standby::{needs_node, uses_directory};
+use crate::standby::{JournalRestart, awaited_restart, needs_node, uses_directory};
 use crate::volume::{self, User};
 pub(crate) use backups::backup_alert;
 pub use backups::{BackupStatus, Backups};
@@ -57,6 +57,8 @@ pub struct ServiceStatus {
     pub gaps: Gaps,
     /// Its data that are in no volume with a record.
     pub unrecorded: Vec<Problem>,
+    /// The restart that its volumes need for their journal.
+    pub restart: Option<JournalRestart>,
 }
 
 /// The protection of a volume.
@@ -145,6 +147,7 @@ fn of_service(store: &Store, service: &Service, now: Time) -> ServiceStatus {
         saves_files: mounts::saves_files(service),
         gaps: Gaps::of(service),
         unrecorded: mounts::unrecorded(service),
+        restart: awaited_restart(store, service),
     }
 }
 

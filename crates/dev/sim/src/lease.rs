@@ -423,6 +423,7 @@ impl Model {
             is_down: !is_ready(standby),
             elapsed: COPY_INTERVAL,
             primary: if is_ready(primary) { PrimaryState::Ready } else { PrimaryState::Lost },
+            has_tasks: false,
             can_run: is_ready(standby),
             of_primary: report(primary),
             of_standby: report(standby),

@@ -37,9 +37,8 @@ pub struct DataProblem {
     pub object: String,
     /// `holder-away`, `files-missing`, `no-backup`, `first-backup`, `backup-failed`, `backup-unusable`, `backup-overdue`,
     /// `backup-on-holder`, `backup-unconfirmed`, `backup-warning`, `no-standby`, `standby-failed`, `standby-late`, `standby-outdated`,
-    /// `standby-periodic`,
-    /// `standby-closed`, `standby-unfit`, `standby-blocked`, `directory-changed`, `bind-mount`, `anonymous-volume` or
-    /// `volume-per-node`.
+    /// `standby-periodic`, `standby-closed`, `standby-unfit`, `standby-blocked`, `directory-changed`, `bind-mount`,
+    /// `anonymous-volume` or `volume-per-node`.
     pub reason: String,
     /// Its effect on the data.
     pub verdict: Verdict,
@@ -86,6 +85,18 @@ pub struct ServiceData {
     pub unrecorded: Vec<DataProblem>,
     /// A sentence for each protection that the settings of the swarm cannot give it.
     pub lacks: Vec<String>,
+    /// The restart after which its standbys get every commit.
+    pub restart: Option<Restart>,
+}
+
+/// The containers that must stop before volumes get their journal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Restart {
+    /// Those of the service.
+    Service,
+    /// Those of all services that share the volumes, at once.
+    Stack,
 }
 
 /// The backups of one volume, or the dumps of a service.

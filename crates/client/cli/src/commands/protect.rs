@@ -1,6 +1,7 @@
 //! `protect`: one setting of the swarm gives its services standbys and backups.
 
 pub(super) mod key;
+mod restart;
 mod shared;
 
 use std::time::{Duration, Instant, UNIX_EPOCH};
@@ -34,7 +35,7 @@ const FLAGS: &str = "
     --key string File with the key of the backups, which is written if it does not exist (default ~/.config/skep/SWARM/skep-recovery.key)
     --off bool End the standbys and backups that no label requests
     --to string Target of the backups: s3://BUCKET/PREFIX, or a directory that all nodes have mounted
-    -y --yes bool Do not prompt for confirmation
+    -y --yes bool Do not prompt for confirmation, also before a restart
     --zone string Time zone of the backups, such as Europe/Berlin (default UTC)";
 
 /// `protect`.
@@ -62,6 +63,7 @@ async fn protect(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let swarm = app.client().await?.call("GET", "/swarm", None).await?;
     let labels = &swarm["Spec"]["Labels"];
     let mut to = text(&labels[TO]).to_owned();
+    let is_new = to.is_empty();
     let old_secret = text(&labels[SECRET]);
     let mut secret = old_secret.to_owned();
     if matches.on("off") || matches.given("zone") || setting.is_some() || to.is_empty() {
@@ -115,6 +117,7 @@ async fn protect(app: &App, matches: &Matches) -> Result<u8, Failure> {
     for line in services.iter().flat_map(|service| paths_left_out(&service["Spec"])).chain(lacks) {
         warn(&format!("WARNING: {line}"));
     }
+    restart::offer(app, &services, is_new, matches.on("yes")).await?;
     if to == NO_TARGET {
         print("Services with volumes have standbys, but no backups. For those, run skep protect --to s3://BUCKET/PREFIX\n")?;
     } else {

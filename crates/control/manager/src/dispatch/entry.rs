@@ -38,6 +38,11 @@ fn holds_requests(service: &Service) -> bool {
     counts_connections(service) || service.update_status.as_ref().is_some_and(|update| update.state.is_under_way())
 }
 
+/// Returns the service for which requests wait. A takeover needs no change of its own here: it begins and ends with one of the tasks.
+fn wakes(store: &Store, service: &Service) -> Option<ServiceId> {
+    (holds_requests(service) || skep_plan::standby::is_switching(store, service)).then_some(service.id)
+}
+
 /// Whether a changed service can affect the entries.
 pub(super) fn differs(old: &Service, new: &Service) -> bool {
     host_labels(&old.spec.labels) != host_labels(&new.spec.labels)
@@ -105,7 +110,7 @@ pub(super) fn with_backends(
             for name in store.options(service.id).hosts().iter().flat_map(|group| &group.names) {
                 view.routes.change(&(name.host.clone(), name.path.clone()), |route| {
                     if route.service == service.spec.name {
-                        route.backends = backends_of(backends, service.id);
+                        (route.backends, route.rules.wakes) = (backends_of(backends, service.id), wakes(store, service));
                     }
                 });
             }
@@ -129,7 +134,7 @@ fn rules(store: &Store, service: &Service, host: &str, rules: &HostRules) -> Rul
         auth: find(FileKind::Secret, &rules.auth),
         pause: find(FileKind::Config, &rules.pause),
         log: rules.log,
-        wakes: holds_requests(service).then_some(service.id),
+        wakes: wakes(store, service),
         path_match: rules.path_match,
         redirect,
         forward: forward.map(Box::new),

@@ -125,6 +125,7 @@ impl Destination {
         let lost = names.iter().find(is_lost).filter(|name| !is_bound || moving::has_stalled(store, name));
         let cause = match (lost, store.node(id), usable(id)) {
             (Some(name), _, _) => Cause::Missing(name.clone()),
+            (None, _, Some(_)) if crate::standby::holds(store, task) => return forever(id, Cause::Moving),
             (None, _, Some(node)) => return Self::Home(Arc::clone(node)),
             (None, Some(node), None) if !meets_constraints(node) => Cause::Excluded,
             _ => Cause::Unavailable,

@@ -14,7 +14,7 @@ use crate::volume::{self, User, has_unrelated_files};
 
 /// Time for which a node must be ready before it replaces another standby. One that has just booted may fail again.
 pub(super) const SETTLING: Duration = Duration::from_secs(60);
-/// Max time for the last copy, during which the task is frozen. It then continues where it is.
+/// Max time for the last copy, during which the task is stopped. It then continues where it is.
 const LAST_COPY: Duration = Duration::from_secs(30);
 /// Max bytes that return to a directory on another disk without a command. The task is stopped while they and the replaced ones are
 /// copied, which takes a slow disk 20 seconds.
@@ -44,10 +44,17 @@ pub(super) fn home<'a>(store: &'a Store, volumes: &'a [String], primary: NodeId)
     (!node.underlay.is_cut_off && volumes.iter().all(is_ready)).then_some(node)
 }
 
-/// Returns the time of the failover, if the volumes of a standby return to its node.
+/// Returns the time at which a failover has last taken a volume from a node, unless another one has brought it back.
+pub(crate) fn taken_from(store: &Store, name: &str, node: NodeId) -> Option<Time> {
+    let last = store.set_of(name)?.failovers.iter().rfind(|failover| [failover.from, failover.to].contains(&node))?;
+    (last.from == node).then_some(last.at)
+}
+
+/// Returns the time at which the volumes of a standby have left its node, if they return there.
 pub(super) fn left_at(store: &Store, standby: &Standby) -> Option<Time> {
     home(store, &standby.volumes, standby.primary).filter(|node| node.id == standby.node)?;
-    standby.volumes.iter().find_map(|name| Some(failover(store, name, standby.primary)?.at))
+    let latest = |name: &str| Some(failover(store, name, standby.primary)?.at);
+    standby.volumes.iter().find_map(|name| taken_from(store, name, standby.node).or_else(|| latest(name)))
 }
 
 /// True if a task runs with the directory of a volume. It keeps writing to it after a user has renamed it, and no copy has those changes.

@@ -1,15 +1,17 @@
 //! Decides which standbys get a journal, and what follows for those whose volumes cannot have one.
 
+use skep_options::standby::fails_over;
 use skep_state::Store;
 use skep_types::NodeId;
 use skep_types::history::STACK_LABEL;
 use skep_types::journal::PeriodicCause;
-use skep_types::object::Service;
+use skep_types::object::{Service, Task, TaskState};
 use skep_types::standby::{CopyMode, Standby, StandbyReport, StandbyStep};
 use skep_types::volume_set::{CopyPolicy, VolumeSet};
 use skep_units::text::brief;
 
 use crate::sets::Users;
+use crate::volume;
 
 /// The first object format whose nodes have journals.
 const FORMAT: u32 = 22;
@@ -20,6 +22,44 @@ pub fn wants_journal(store: &Store, service: &Service) -> bool {
     let is_wanted = |set: &VolumeSet| set.policy.as_ref().is_some_and(|policy| policy.settings.mode != CopyMode::Periodic);
     store.options(service.id).standby().is_some_and(|settings| settings.mode != CopyMode::Periodic)
         || store.sets_of_service(service).into_iter().any(|(_, set)| is_wanted(set))
+}
+
+/// The containers that must stop, so that a volume is without any for a moment, and can be mounted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum JournalRestart {
+    /// The only task that uses it.
+    Task,
+    /// Several tasks at once.
+    Users,
+}
+
+pub(crate) fn restart_for(store: &Store, volume: &str) -> JournalRestart {
+    let tasks = volume::users(store, volume).iter().map(|user| user.tasks(store).count()).sum::<usize>();
+    if tasks > 1 { JournalRestart::Users } else { JournalRestart::Task }
+}
+
+fn standbys<'a>(store: &'a Store, service: &Service) -> impl Iterator<Item = &'a Standby> + use<'a> {
+    let all = store.sets_of_service(service).into_iter().filter_map(|(_, set)| set.standby.as_ref());
+    all.filter(|standby| !standby.is_manual)
+}
+
+/// Returns the restart that gives the volumes of a service their journal.
+#[must_use]
+pub fn awaited_restart(store: &Store, service: &Service) -> Option<JournalRestart> {
+    let all = standbys(store, service).flat_map(|standby| &standby.periodic);
+    all.filter(|(_, cause)| **cause == PeriodicCause::AwaitsRestart).map(|(volume, _)| restart_for(store, volume)).max()
+}
+
+/// True if a task of a service is about to continue on its standby.
+#[must_use]
+pub fn is_switching(store: &Store, service: &Service) -> bool {
+    let takes_over = |standby: &Standby| {
+        let has_begun = matches!(standby.step, StandbyStep::TakingOver | StandbyStep::Installing);
+        standby.error.is_none() && (has_begun || super::hands_over(store, standby))
+    };
+    let arrives = |task: &Task| task.is_desired() && task.status.state < TaskState::Running && task.left_files().is_some();
+    fails_over(service)
+        && (standbys(store, service).any(takes_over) || store.tasks_of_service(service.id).any(|task| arrives(task)))
 }
 
 fn stack(users: &Users) -> Option<&String> {

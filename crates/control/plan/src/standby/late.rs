@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use skep_state::Store;
 use skep_types::disk::DiskHealth;
-use skep_types::standby::{Standby, StandbyStep};
+use skep_types::standby::{Standby, StandbyReport, StandbyStep};
 use skep_types::volume_set::VolumeSet;
 
 use super::{PrimaryState, StandbyFacts, choose};
@@ -43,9 +43,10 @@ pub(super) fn needs_more_room(
     facts: &StandbyFacts<'_>,
 ) -> bool {
     let disk = |node| store.node(node).map(|node| node.description.disk());
-    is_working(standby, facts)
-        && facts.primary == PrimaryState::Ready
-        && facts.of_standby.is_some_and(|report| report.lacks_space)
+    // A journal that lacks space makes its standby outdated.
+    let has_copy = |report: &StandbyReport| standby.step == StandbyStep::Outdated && report.copy.is_some();
+    facts.primary == PrimaryState::Ready
+        && facts.of_standby.is_some_and(|report| report.lacks_space && (is_working(standby, facts) || has_copy(report)))
         && disk(standby.node) > Some(DiskHealth::Works)
         && sources(store, set, users).first().and_then(|source| choose(store, set, source)).and_then(disk)
             == Some(DiskHealth::Works)

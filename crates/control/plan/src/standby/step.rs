@@ -37,6 +37,8 @@ pub enum PrimaryState {
 pub struct StandbyFacts<'a> {
     /// State of the primary.
     pub primary: PrimaryState,
+    /// True if the primary is leaving, and its tasks have not ended yet.
+    pub has_tasks: bool,
     /// True if the node with the copy can run the task now.
     pub can_run: bool,
     /// True if the standby should take over only on request.
@@ -89,6 +91,7 @@ pub fn judge_standby(standby: &Standby, facts: &StandbyFacts<'_>) -> StandbyVerd
     let has_new_copy = current[1].and(copy).is_some_and(|copy| copy.age <= facts.elapsed);
     let is_back = facts.primary == PrimaryState::Ready;
     let is_leaving = facts.primary == PrimaryState::Leaving && standby.accepted_age.is_none();
+    let is_promised = |name: &String| current[0].is_none_or(|report| report.synchronous.contains(name));
     match standby.step {
         StandbyStep::Installing => match copy {
             Some(copy) if of_standby == Some(StepRequest::Switch) => StandbyVerdict::Switch(copy),
@@ -100,9 +103,12 @@ pub fn judge_standby(standby: &Standby, facts: &StandbyFacts<'_>) -> StandbyVerd
             StandbyVerdict::Enter(StandbyStep::Outdated)
         }
         StandbyStep::Outdated if of_primary == Some(StepRequest::MarkCurrent) => {
-            let is_promised = |name: &&String| current[0].is_some_and(|report| report.synchronous.contains(name));
-            StandbyVerdict::Promised(standby.volumes.iter().filter(is_promised).cloned().collect())
+            // The primary of a manual standby is about to run without a lease.
+            let kept = standby.volumes.iter().filter(|name| is_promised(name) && !standby.is_manual);
+            StandbyVerdict::Promised(kept.cloned().collect())
         }
+        // The primary has lost its state.
+        StandbyStep::Current if !standby.synchronous.iter().all(is_promised) => StandbyVerdict::Enter(StandbyStep::Outdated),
         StandbyStep::Outdated if standby.is_manual && facts.is_manual && has_new_copy && !facts.is_down => {
             StandbyVerdict::Enter(StandbyStep::Current)
         }
@@ -111,6 +117,7 @@ pub fn judge_standby(standby: &Standby, facts: &StandbyFacts<'_>) -> StandbyVerd
             let has_lost_copy = facts.is_down || (facts.of_standby.is_some() && copy.is_none());
             if has_lost_copy { StandbyVerdict::Enter(StandbyStep::Outdated) } else { StandbyVerdict::Stay }
         }
+        StandbyStep::Current if facts.has_tasks => StandbyVerdict::Stay,
         StandbyStep::Current if matches!(facts.primary, PrimaryState::Lost | PrimaryState::Leaving) && facts.can_run => {
             StandbyVerdict::Enter(StandbyStep::TakingOver)
         }

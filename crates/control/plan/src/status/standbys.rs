@@ -15,7 +15,9 @@ use super::{Problem, Reason};
 use crate::moving::desired_task;
 use crate::placement::{lack_of_room, lasting_refusal};
 use crate::sets::Users;
-use crate::standby::{ends_quorum, is_moving, manual_cause, may_keep, needs_consent, needs_node, obstacle};
+use crate::standby::{
+    JournalRestart, ends_quorum, is_moving, manual_cause, may_keep, needs_consent, needs_node, obstacle, restart_for,
+};
 use crate::volume;
 
 /// The standbys that a service should have.
@@ -145,7 +147,7 @@ fn with_standby(store: &Store, service: &Service, standby: Standby) -> SlotStatu
         );
         Problem::new(&task, Reason::DirectoryChanged, text).with_alert(true)
     }));
-    if !standby.is_manual && needs_consent(store, &standby) {
+    if !standby.is_manual && standby.error.is_none() && needs_consent(store, &standby) {
         problems.extend(of_periodic(store, service, &task, &standby));
     }
     match &obstacle {
@@ -199,16 +201,17 @@ fn of_periodic(store: &Store, service: &Service, task: &str, standby: &Standby) 
     let ((volume, cause), node) = (standby.at_risk().next()?, store.node_name(standby.node));
     let why = format!("{volume} {}{}", periodic_cause(cause), if cause.is_static() { ", and has changed" } else { "" });
     let text = format!("the standby on {node} takes over only with skep volume use, because it could lack commits: {why}");
-    let is_shared = volume::users(store, volume).iter().map(|user| user.tasks(store).count()).sum::<usize>() > 1;
+    let is_shared = restart_for(store, volume) == JournalRestart::Users;
     let remedy = match service.spec.labels.get(STACK_LABEL) {
         _ if cause.is_static() => {
             format!("keep its data in a directory of their own, or accept the loss with the label {INTERVAL}=1m")
         }
-        // The volume must be without any container for a moment.
         Some(stack) if is_shared => format!("skep stack stop {stack}, then skep stack start {stack}"),
         _ if is_shared => format!("scale the services that use {volume} to 0 and back"),
         _ => format!("skep service update --force {}", service.spec.name),
     };
+    let remedy =
+        if matches!(cause, PeriodicCause::MountFailed(_)) { format!("remove that cause, then {remedy}") } else { remedy };
     Some(Problem::new(task, Reason::StandbyPeriodic, text).with_remedy(remedy).with_alert(true))
 }
 

@@ -1,6 +1,7 @@
 //! Tests that tasks get standbys, and continue there when their node fails.
 
 mod forecast;
+mod journal;
 mod manual;
 mod sharing;
 mod upgrade;
@@ -107,6 +108,16 @@ fn drain_relies_only_on_a_standby_that_can_take_over() {
     assert_eq!(open(&w), [true]);
     w.node(old.node.0, |n| n.spec.availability = Availability::Pause);
     assert_eq!(open(&w), [false]);
+}
+
+#[test]
+fn drain_leaves_the_lease_to_a_task_that_is_still_stopping() {
+    let mut w = Testbed::protected(3);
+    w.node(w.standby().primary.0, |n| n.spec.availability = Availability::Drain);
+    w.reconcile_sets(&StandbyReports::new());
+    assert!(w.standby().step == StandbyStep::Current && w.standby().handover.is_some());
+    w.follow(&StandbyReports::new());
+    assert_eq!(w.standby().step, StandbyStep::TakingOver);
 }
 
 #[test]
@@ -408,7 +419,7 @@ impl Testbed {
         self.pass(61);
         (0..2).for_each(|_| self.follow(&StandbyReports::new()));
         self.request(old.node, StepRequest::MarkCurrent, 0);
-        self.follow(&StandbyReports::new());
+        (0..2).for_each(|_| self.follow(&StandbyReports::new()));
         old.primary
     }
 }
@@ -417,6 +428,7 @@ impl Testbed {
 fn volume_returns_to_its_directory_with_all_changes() {
     let mut w = Testbed::protected(3);
     let home = w.fail_over_from_directory();
+    assert_eq!(w.running().len(), 0, "the task stops before its lease ends");
     w.request(home, StepRequest::TakeOver, 5);
     assert_eq!(w.standby().step, StandbyStep::TakingOver);
     w.request(home, StepRequest::TakeOver, 0);

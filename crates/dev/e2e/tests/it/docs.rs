@@ -132,7 +132,7 @@ fn follow_tutorial(network: NetworkKind) {
     let [start, addition, protection, forecast] = ["swarm init", "host add", "skep protect", "swarm status"].map(position);
     let loss = steps.iter().position(|step| step.host == "node2").expect("the tutorial loses node1");
     // All hosts see this directory. `hosts::promise` has an object store.
-    "mkdir $DIR/backups && skep protect --to $DIR/backups".clone_into(&mut steps[protection].command);
+    "mkdir $DIR/backups && skep protect --yes --to $DIR/backups".clone_into(&mut steps[protection].command);
     if network == NetworkKind::Home {
         // Hosts behind routers are workers, so the swarm needs its first host.
         "skep host add root@192.0.2.12:2222 root@192.0.2.13:2222".clone_into(&mut steps[addition].command);

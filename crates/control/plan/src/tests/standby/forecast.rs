@@ -50,7 +50,7 @@ fn activation_brings_a_volume_back_to_its_directory_as_forecast() {
         w.node(old.primary.0, |node| node.spec.availability = Availability::Active);
         (0..2).for_each(|_| w.follow(&StandbyReports::new()));
         w.request(old.node, StepRequest::MarkCurrent, 0);
-        w.follow(&StandbyReports::new());
+        (0..2).for_each(|_| w.follow(&StandbyReports::new()));
         assert_eq!(w.standby().step == StandbyStep::TakingOver, !is_on_other_disk, "{nodes} nodes");
     }
 }

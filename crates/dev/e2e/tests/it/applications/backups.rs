@@ -88,9 +88,14 @@ fn protected_directory_survives_its_node_and_returns() {
     let _ = shop.up(file, "").ok();
     let task = shop.skep("service ps -q shop_db").ok();
     assert!(shop.protect().starts_with("Wrote skep-recovery.key"));
-    assert_eq!(shop.up(file, "").ok(), "Stack shop is up to date");
     assert_eq!(shop.skep("service ps -q shop_db").ok(), task);
-    shop.await_why("is up to date");
+    shop.await_why("gets its journal when");
+    let restart = shop.up(file, "");
+    assert!(restart.err.contains("shop_db restarts once"), "{}", restart.err);
+    let plan = restart.ok();
+    assert!(plan.contains("restarts, 1 task is replaced") && !plan.contains("image"), "{plan}");
+    shop.await_why("is up to date, with every commit");
+    assert_eq!(shop.up(file, "").ok(), "Stack shop is up to date");
     shop.await_why("the last one is from");
 
     let away = |script: &str| shop.bed.skep("worker1", &["service", "exec", "shop_db", "sh", "-c", script]);
@@ -105,10 +110,11 @@ fn protected_directory_survives_its_node_and_returns() {
     assert_eq!(shop.rows(), "1");
     let table = shop.skep("volume ls --swarm").ok();
     assert!(table.lines().count() == 2 && table.contains("OLD COPIES"), "{table}");
-    let [directory, aside] = ["data", "aside"].map(|name| shop.directory.join(name));
+    // The directory itself is a mount point.
+    let (directory, aside) = (shop.directory.clone(), shop.directory.with_file_name("aside"));
     std::fs::rename(&directory, &aside).expect("renamed");
     shop.bed.await_text("manager", "skep volume ls --swarm", "missing");
-    assert_eq!(shop.skep("volume prune --copies --force").ok(), "No volume in use has old copies");
+    assert_eq!(shop.bed.sh("manager", "skep volume prune --copies --force").ok(), "No volume in use has old copies");
     std::fs::rename(&aside, &directory).expect("renamed");
     shop.bed.await_text("manager", "skep volume ls --swarm", "OLD COPIES");
     shop.skep("volume prune --copies").fails("Nothing was changed");
@@ -157,8 +163,8 @@ fn directory_that_has_changed_since_its_failover_returns_only_on_request() {
     needs!();
     let shop = Project::of(Testbed::swarm_with_defaults(3, 3));
     shop.write("data/rows", "1");
-    let _ = shop.up("services: {db: {<<: *idle, volumes: ['./data:/d']}}", "").ok();
     let _ = shop.skep("protect").ok();
+    let _ = shop.up("services: {db: {<<: *idle, volumes: ['./data:/d']}}", "").ok();
     shop.await_why("is up to date");
     shop.bed.power_off("manager");
     let away = || shop.bed.skep("worker1", &["service", "exec", "shop_db", "sh", "-c", "printf 2 > /d/rows"]);

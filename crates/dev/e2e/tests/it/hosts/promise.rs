@@ -16,8 +16,6 @@ use crate::hosts::ok;
 const SERVERS: [&str; 3] = ["node1", "node2", "node3"];
 /// The host of the rehearsal, and the one that replaces all servers.
 const SPARES: [&str; 2] = ["node4", "node5"];
-/// The most that a failover may lose, as `swarm status` words it.
-const FORECAST: (&str, Duration) = ("loses up to 1m0s of changes", Duration::from_secs(60));
 /// Time for which visitors write before each loss.
 const BUSY: Duration = Duration::from_secs(10);
 
@@ -152,7 +150,7 @@ fn four_commands(w: &mut Testbed) {
 /// Checks that all four services would fail over, and that the directories have the live files.
 fn is_protected(w: &mut Testbed) -> Result<(), String> {
     let (_, status) = w.run(SERVERS[0], "skep swarm status");
-    that(status.matches(FORECAST.0).count() == 4, status)?;
+    that(status.matches("keeps every commit").count() == 4, status)?;
     for service in ["git_server", "git_db"] {
         let (_, node) =
             w.run(SERVERS[0], &format!("skep service ps -f desired-state=running --format '{{{{.Node}}}}' {service}"));
@@ -170,12 +168,9 @@ fn host_loses_power(w: &mut Testbed, visitors: &mut [Visitor], host: &str, survi
     visit_until(w, visitors, survivor, |_, all| that(all.iter().all(|one| one.first_answer_after(off).is_some()), "no answer"));
     for visitor in visitors.iter_mut() {
         let stored = visitor.application.rows(w, survivor);
-        let oldest_lost = visitor.rows.iter().find(|(row, _)| !stored.contains(row)).map(|(_, at)| *at);
-        let loss = oldest_lost.map(|at| off.duration_since(at));
         let gap = visitor.first_answer_after(off);
-        println!("Without {host}, {:?} writes again after {gap:.1?}; oldest lost row: {loss:.1?}", visitor.application);
-        assert!(oldest_lost.is_none_or(|at| at < off && off < at + FORECAST.1), "more is lost than the forecast has said");
-        visitor.rows.retain(|(row, _)| stored.contains(row));
+        println!("Without {host}, {:?} writes again after {gap:.1?}", visitor.application);
+        assert!(visitor.rows.iter().all(|(row, _)| stored.contains(row)), "rows are lost: {:?}", visitor.application);
     }
     ok(w, survivor, &format!("skep service exec git_server touch /data/without-{host}"));
     let on = Instant::now();
@@ -244,9 +239,6 @@ mod long {
         four_commands(&mut bed);
         let mut visitors =
             [Application::WordPress, Application::Gitea].map(|application| Visitor { application, tries: 0, rows: Vec::new() });
-        // A failover may lose the last minute, and the visitors need the accounts.
-        let installed = Instant::now();
-        visit_until(&mut bed, &mut visitors, SERVERS[0], |_, _| that(installed.elapsed() > FORECAST.1, "too early"));
         for (host, survivor) in SERVERS.iter().zip(SERVERS.iter().cycle().skip(1)) {
             host_loses_power(&mut bed, &mut visitors, host, survivor);
         }

@@ -238,3 +238,91 @@ fn directory_is_mounted_while_its_stack_runs_and_has_the_changes_of_its_host() {
     assert_eq!(fs::read_to_string(data.join("note")).expect("a plain file"), "from the host");
     bed.await_text("worker1", "skep service exec shop_db cat /data/note", "from the host");
 }
+
+/// Two services that share a volume, one with its own, and one that gets its label later.
+const SHOP: &str = "x-all: &all {image: busybox, command: sleep 9999, stop_grace_period: 0s}
+services:
+  a: {<<: *all, volumes: ['shared:/d']}
+  b: {<<: *all, volumes: ['shared:/d']}
+  late: {<<: *all, volumes: ['late:/d'], labels: {skep.volume.copies: '1'}}
+  web: {<<: *all, command: httpd -f -h /d, volumes: ['own:/d'], labels: {skep.host: shop.test, skep.host.port: '80', skep.host.plain: allow}}
+volumes: {shared: {}, late: {}, own: {}}
+";
+
+#[test]
+fn running_services_restart_once_for_their_journals_and_a_drain_fails_no_request() {
+    needs!();
+    let Some(image) = images::busybox() else { return skip("needs the static busybox") };
+    let bed = Testbed::swarm_with_defaults(3, 3);
+    bed.load(images::archive(&image, "busybox:latest"));
+    let file = bed.scratch().join("compose.yaml");
+    let up = |text: &str| {
+        fs::write(&file, text).expect("written");
+        bed.sh("manager", &format!("skep up -p shop -f {} 2>&1", file.display())).ok()
+    };
+    let pids = || ["a", "b", "web", "late"].map(|name| bed.await_running("manager", &format!("shop_{name}"), 1)[0].pid);
+    let in_sync = |name: &str| bed.await_text("manager", &format!("skep why shop_{name}"), "up to date, with every commit");
+    up(SHOP);
+    let before = pids();
+    let _ = bed.sh("manager", "skep protect").ok();
+    bed.await_text("manager", "skep protect 2>&1", "the stack shop. Until then, they do not fail over automatically");
+    assert_eq!(pids(), before);
+    let _ = bed.sh("manager", "skep protect --yes").ok();
+    ["a", "b", "web"].into_iter().for_each(in_sync);
+
+    let labelled = SHOP.replace("copies: '1'", "copies: '2'");
+    assert!(up(&labelled).contains("service shop_late restarts once"));
+    in_sync("late");
+    let before = pids();
+    up(&labelled);
+    assert_eq!(pids(), before);
+
+    let _ = bed.sh("manager", "skep service exec shop_web sh -c 'echo page > /d/index.html'").ok();
+    let node = bed.await_running("manager", "shop_web", 1).remove(0).node;
+    let visit = format!("curl -sf -H 'Host: shop.test' {}", bed.address("manager"));
+    bed.await_text("manager", &visit, "page");
+    let drain = format!("skep node update --availability drain --wait {node}");
+    let _ = bed.sh("manager", &format!("{drain} & while kill -0 $! 2>/dev/null; do {visit} || exit; done; wait $!")).ok();
+    assert_ne!(bed.await_running("manager", "shop_web", 1)[0].node, node);
+}
+
+#[test]
+fn first_change_of_a_single_file_is_copied_at_once() {
+    needs!();
+    let Some(image) = images::busybox() else { return skip("needs the static busybox") };
+    let bed = Testbed::swarm_with_defaults(2, 1);
+    bed.load(images::archive(&image, "busybox:latest"));
+    let project = tempfile::tempdir().expect("a directory");
+    let file = "services: {app: {image: busybox, command: sleep 9999, stop_grace_period: 0s, volumes: [./app.ini:/app.ini], labels: \
+                {skep.volume.copies: '2', skep.volume.interval: 1h}}}";
+    fs::write(project.path().join("compose.yaml"), file)
+        .and_then(|()| fs::write(project.path().join("app.ini"), "a"))
+        .expect("written");
+    let _ = bed.sh("manager", &format!("cd {} && skep up -p shop", project.path().display())).ok();
+    bed.await_text("manager", "skep why shop_app", "is up to date");
+    let _ = bed.sh("manager", "skep service exec shop_app sh -c 'echo first-change >> /app.ini'").ok();
+    let copies = bed.host("worker1").data_root(&bed.playground.place).join("volumes/.standby");
+    bed.await_text("manager", &format!("cat {}/*/files/*/app.ini", copies.display()), "first-change");
+}
+
+#[test]
+fn task_gets_more_time_than_its_lease_to_stop_for_a_drain_and_a_return() {
+    needs!();
+    let Some(image) = images::busybox() else { return skip("needs the static busybox") };
+    let bed = Testbed::swarm_with_defaults(2, 1);
+    bed.load(images::archive(&image, "busybox:latest"));
+    let project = tempfile::tempdir().expect("a directory");
+    let program = r#"[sh, -c, 'trap "sleep 7; printf x >> /d/stops; exit" TERM; touch /began; sleep 9999 & wait']"#;
+    let options = "stop_grace_period: 1m, volumes: [./data:/d], labels: {skep.volume.copies: '2'}";
+    let file = format!("services: {{app: {{image: busybox, command: {program}, {options}}}}}");
+    fs::write(project.path().join("compose.yaml"), file).expect("written");
+    let _ = bed.sh("manager", &format!("cd {} && skep up -p shop", project.path().display())).ok();
+    bed.await_text("manager", "skep why shop_app", "up to date, with every commit");
+    for (availability, host, stops) in [("drain", "worker1", "x"), ("active", "manager", "xx")] {
+        bed.await_text("manager", "skep service exec shop_app find / -maxdepth 1 -name 'beg*'", "/began");
+        let _ = bed.sh("manager", &format!("skep node update --availability {availability} manager")).ok();
+        let has_arrived = || bed.running("manager", "shop_app").iter().any(|task| task.node == bed.node_id(host));
+        wait(&format!("the task on {host}"), || that(has_arrived(), bed.sh("manager", "skep why shop_app").out));
+        assert_eq!(bed.sh("manager", "skep service exec shop_app cat /d/stops").ok(), stops);
+    }
+}

@@ -55,9 +55,8 @@ fn postgres_continues_on_its_standby_when_the_data_root_fails() {
     let table = "CREATE TABLE pgbench_accounts (aid int, abalance int); INSERT INTO acknowledged VALUES (0)";
     Connection::open(addr).and_then(|mut server| server.query(table)).expect("created");
     set(&bed, "active", "worker2");
-    let _ =
-        bed.sh("manager", "skep service update -d --label-add skep.volume.copies=2 --label-add skep.volume.freeze=20s db").ok();
-    bed.await_text("manager", "skep why db", "its standby on worker2 is up to date");
+    let _ = bed.sh("manager", "skep service update -q --force --label-add skep.volume.copies=2 db").ok();
+    bed.await_text("manager", "skep why db", "its standby on worker2 is up to date, with every commit");
     let writer = Writer::start(addr, 1);
     let _ = writer.longest_gap(Instant::now());
 
@@ -66,7 +65,7 @@ fn postgres_continues_on_its_standby_when_the_data_root_fails() {
     bed.await_text("manager", "skep why db", "db.1 moved to its standby worker2");
     println!("no commit for {:.1} s", writer.longest_gap(failed).as_secs_f64());
     let copied = Connection::open(addr).and_then(|mut server| server.query("SELECT n FROM acknowledged WHERE n = 0"));
-    assert_eq!(copied.expect("an answer"), ["0"]);
+    assert_eq!((copied.expect("an answer"), writer.lost()), (vec!["0".to_owned()], Vec::new()));
     bed.await_text("manager", "skep why", "node worker1: its disk is failing (");
     bed.await_text("manager", "skep why db", "db.1 has no standby");
 }
@@ -87,6 +86,28 @@ fn directory_on_a_disk_that_fails_continues_on_its_standby() {
     disk.fail();
     bed.await_text("manager", "skep why shop_app", "moved to its standby worker");
     bed.await_text("manager", "skep service exec shop_app cat /d/row", "kept");
+}
+
+#[test]
+fn volume_does_not_return_to_a_disk_that_it_has_outgrown() {
+    let Some(bed) = swarm(2) else { return };
+    let disk = Disk::insert(&bed, "manager", bed.disk().join("media"));
+    let root = disk.1.display();
+    let service = format!(
+        "{{image: busybox, command: sleep 900, stop_signal: KILL, volumes: [\"{root}/files:/d\"], labels: {{skep.volume.copies: 2}}}}"
+    );
+    let up = format!(
+        "mkdir {root}/files && echo kept >{root}/files/row && echo 'services: {{app: {service}}}' >compose.yaml && skep up -p shop"
+    );
+    let _ = bed.sh("manager", &up).ok();
+    bed.await_text("manager", "skep why shop_app", "is up to date");
+    set(&bed, "drain", "manager");
+    bed.await_text("manager", "skep why shop_app", "moved to its standby worker1");
+    bed.await_text("manager", "skep service exec shop_app dd if=/dev/urandom of=/d/big bs=1M count=8", "8+0 records out");
+    let _ = bed.sh("manager", &format!("fallocate -l $(($(stat -f -c '%a*%S' {root}) - 2000000)) {root}/other")).ok();
+    set(&bed, "active", "manager");
+    bed.await_text("manager", "skep why shop_app", "lacks the space for volume");
+    assert!(!disk.1.join("files/big").exists());
 }
 
 #[test]

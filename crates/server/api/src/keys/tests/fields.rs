@@ -176,7 +176,7 @@ fn each_label_has_a_decision() {
         skep.scale.cpu skep.scale.each skep.scale.hold skep.scale.idle skep.scale.max skep.scale.memory skep.scale.min skep.scale.mode \
         skep.schedule skep.schedule.late skep.schedule.overlap skep.schedule.pause skep.schedule.spread skep.schedule.timeout \
         skep.schedule.zone skep.stop.last skep.update.deadline skep.volume.before skep.volume.copies skep.volume.freeze \
-        skep.volume.interval skep.volume.max-age skep.volume.shared skep.volume.wait com.skep.shared-paths skep.address";
+        skep.volume.interval skep.volume.max-age skep.volume.shared skep.volume.sync skep.volume.wait com.skep.shared-paths skep.address";
     let all = Vec::from_iter(skep_options::table::LABELS.iter().map(|label| label.name.to_owned()));
     // `key_shortens_no_retention` has its cases.
     let keep = [("skep.backup.keep", json!({}))];

@@ -8,7 +8,9 @@ use skep_own_api::plan::{FixedView, ObjectAction, ObjectChange, ObstacleView, Pl
 use skep_types::directory::is_file_volume;
 use skep_types::file::{FileKind, StoredFile};
 use skep_types::operation::VolumeRestore;
-use skep_types::stack_plan::{FileAction, FixedSetting, PlannedDirectory, ServiceAction, ServicePlan, StackObject, StackPlan};
+use skep_types::stack_plan::{
+    FileAction, FixedSetting, Notice, PlannedDirectory, ServiceAction, ServicePlan, StackObject, StackPlan,
+};
 use skep_types::volume::on_node;
 
 use crate::own::swarm_backups::stored;
@@ -20,7 +22,7 @@ pub(super) fn plan(plan: &StackPlan) -> PlanView {
         placements.entry(name).or_default().push(texts::placement(cause));
     }
     let placed = |one: &ServicePlan| {
-        let view = service(one);
+        let view = service(one, plan.notices.contains(&(one.spec.name.clone(), Notice::GetsJournal)));
         let is_mounted = |directory: &&PlannedDirectory| on_node(&one.spec.task.container).any(|name| name == directory.volume);
         let directory = plan.directories.iter().find(is_mounted).map(|directory| directory.node.to_string());
         PlannedService { placement: placements.remove(&one.spec.name).unwrap_or_default(), tie: view.tie.or(directory), ..view }
@@ -91,7 +93,7 @@ pub(super) fn fixed(fixed: &FixedSetting) -> FixedView {
     }
 }
 
-fn service(service: &ServicePlan) -> PlannedService {
+fn service(service: &ServicePlan, gets_journal: bool) -> PlannedService {
     let effects = service.effects.clone();
     let mut view = PlannedService {
         name: service.spec.name.clone(),
@@ -117,7 +119,7 @@ fn service(service: &ServicePlan) -> PlannedService {
         view.old_spec = spec_write::service(&old.spec, false);
         let mut spec = service.spec.clone();
         if std::mem::replace(&mut spec.task.force_update, old.spec.task.force_update) != old.spec.task.force_update {
-            "another image with the same name".clone_into(&mut view.cause);
+            if gets_journal { "restarts" } else { "another image with the same name" }.clone_into(&mut view.cause);
         }
         view.spec = spec_write::service(&spec, false);
     }

@@ -1,0 +1,34 @@
+//! Stops the tasks before a planned takeover. The standby would otherwise end their lease, which leaves them no time to save their state.
+
+use skep_state::Store;
+use skep_types::Time;
+use skep_types::object::{Task, TaskState};
+use skep_types::standby::{Standby, StandbyStep};
+
+use super::{PrimaryState, StandbyFacts};
+use crate::volume::has_volumes;
+
+/// Returns the standbys of a task's volumes.
+fn standbys<'a>(store: &'a Store, task: &Task) -> impl Iterator<Item = &'a Standby> + use<'a> {
+    let service = store.service(task.service).filter(|service| has_volumes(service));
+    let sets = service.map(|service| store.sets_of_slot(service, task.slot)).unwrap_or_default();
+    sets.into_iter().filter_map(|set| set.standby.as_ref())
+}
+
+/// True if a task must not run on the node with its files, because they are about to leave it.
+pub(crate) fn holds(store: &Store, task: &Task) -> bool {
+    standbys(store, task).any(|standby| standby.handover.is_some() && task.node.is_none_or(|node| node == standby.primary))
+}
+
+/// True if a task on the primary can still change the volumes.
+pub(super) fn has_tasks(store: &Store, standby: &Standby) -> bool {
+    let may_run = |task: &Task| task.desired == TaskState::Running || task.status.state >= TaskState::Starting;
+    let mut tasks = store.tasks_of_node(standby.primary).filter(|task| may_run(task) && !task.status.state.is_terminal());
+    tasks.any(|task| standbys(store, task).any(|own| own.id == standby.id))
+}
+
+/// Returns the start of the handover of a standby that has made its step.
+pub(super) fn start(standby: &Standby, facts: &StandbyFacts<'_>, now: Time) -> Option<Time> {
+    let is_planned = facts.primary == PrimaryState::Leaving && facts.can_run && standby.accepted_age.is_none();
+    (is_planned && standby.step != StandbyStep::Outdated && !standby.is_manual).then(|| standby.handover.unwrap_or(now))
+}

@@ -1,0 +1,103 @@
+//! Standbys with a journal, and those whose volumes lack one.
+
+use skep_types::journal::PeriodicCause;
+
+use super::sharing::OTHER;
+use super::*;
+use crate::standby::{JournalRestart, awaited_restart, is_switching};
+
+impl Testbed {
+    /// Lets a node send a report for the present version.
+    fn reports(&mut self, node: NodeId, report: StandbyReport) {
+        let Standby { id, version, .. } = self.standby();
+        self.follow(&[(node, vec![StandbyReport { id, version, ..report }])].into());
+    }
+
+    fn in_sync() -> Self {
+        let mut w = Self::protected(3);
+        let primary = w.standby().primary;
+        w.request(primary, StepRequest::MarkOutdated, 0);
+        let (request, synchronous) = (Some(StepRequest::MarkCurrent), vec!["pg".to_owned(), "unknown".to_owned()]);
+        w.reports(primary, StandbyReport { request, synchronous, ..StandbyReport::default() });
+        assert_eq!(w.standby().synchronous, ["pg"]);
+        w
+    }
+
+    fn lacks_journal(&mut self, cause: PeriodicCause) {
+        self.reports(self.standby().primary, StandbyReport { periodic: [("pg".into(), cause)].into(), ..Default::default() });
+    }
+}
+
+#[test]
+fn standby_in_sync_takes_over_at_any_age_and_requests_wait_for_it() {
+    let mut w = Testbed::in_sync();
+    let (old, waits) = (w.standby(), |w: &Testbed| is_switching(&w.store, w.store.service(S).unwrap()));
+    assert!(!waits(&w));
+    w.mark(old.primary, NodeState::Down);
+    assert!(waits(&w));
+    w.request(old.node, StepRequest::TakeOver, 86_400);
+    w.request(old.node, StepRequest::Switch, 86_400);
+    assert_eq!((w.running()[0].node, waits(&w)), (Some(old.node), false));
+    assert!(!w.store.set_of("pg").unwrap().failovers[0].may_have_lost());
+}
+
+#[test]
+fn primary_that_has_forgotten_its_promise_outdates_the_standby() {
+    let mut w = Testbed::in_sync();
+    w.reports(w.standby().primary, StandbyReport::default());
+    assert_eq!((w.standby().step, w.standby().synchronous), (StandbyStep::Outdated, Vec::new()));
+}
+
+#[test]
+fn periodic_copy_takes_over_only_if_it_lacks_no_commit_or_that_is_accepted() {
+    type Edit = fn(&mut ServiceSpec);
+    let (default, accepts): (Edit, Edit) = (|_| {}, |spec| drop(spec.labels.insert(INTERVAL.into(), "1m".into())));
+    for (edit, cause, has_changes, takes_over) in [
+        (default, PeriodicCause::AwaitsRestart, false, false),
+        (default, PeriodicCause::MountFailed("no FUSE".into()), false, false),
+        (default, PeriodicCause::File, false, true),
+        (default, PeriodicCause::File, true, false),
+        (accepts, PeriodicCause::AwaitsRestart, true, true),
+    ] {
+        let mut w = Testbed::protected_with(3, edit);
+        let old = w.standby();
+        w.lacks_journal(cause.clone());
+        w.mark(old.primary, NodeState::Down);
+        let age = Duration::from_secs(5);
+        let (request, copy) = (Some(StepRequest::TakeOver), Some(CopyAge { age, missing: age, size: None }));
+        w.reports(old.node, StandbyReport { request, copy, has_changes, ..StandbyReport::default() });
+        assert_eq!(w.standby().step == StandbyStep::Installing, takes_over, "{cause:?}, {has_changes}");
+    }
+}
+
+#[test]
+fn shared_volume_needs_a_restart_of_all_users() {
+    let mut w = Testbed::protected(3);
+    let restart = |w: &Testbed| awaited_restart(&w.store, w.store.service(S).unwrap());
+    w.lacks_journal(PeriodicCause::File);
+    assert_eq!(restart(&w), None);
+    w.lacks_journal(PeriodicCause::AwaitsRestart);
+    assert_eq!(restart(&w), Some(JournalRestart::Task));
+    w.add(OTHER, &["pg"], |_| {});
+    assert_eq!(restart(&w), Some(JournalRestart::Users));
+}
+
+#[test]
+fn later_failovers_keep_the_time_at_which_the_files_have_left_a_node() {
+    let mut w = Testbed::protected(3);
+    let mut expected = Vec::new();
+    for _ in 0..2 {
+        let old = w.standby();
+        w.now = w.now.after(Duration::from_secs(60));
+        w.mark(old.primary, NodeState::Down);
+        w.request(old.node, StepRequest::TakeOver, 1);
+        w.request(old.node, StepRequest::Switch, 1);
+        expected.push((old.primary, w.store.volume("pg").map(|record| record.since)));
+        w.follow(&StandbyReports::new());
+        if expected.len() == 1 {
+            w.request(old.node, StepRequest::MarkCurrent, 0);
+        }
+    }
+    assert!(expected[0].1 < expected[1].1);
+    expected.into_iter().for_each(|(node, time)| assert_eq!(crate::standby::taken_from(&w.store, "pg", node), time));
+}
