@@ -83,10 +83,14 @@ pub(crate) const USAGE: &str = "  bench swarm [--smoke] [--rounds N] [--skep-onl
   bench swarm-host [--smoke | --binary FILE]
                          `run`, 100 containers at once and `ps` through the swarm socket, beside the hosts' own sockets; needs root
                          --smoke     a debug build, a few containers
-  bench volumes [files|idle] [--smoke]
+  bench volumes [files|idle|speed|far|pages|waits|cuts] [--smoke]
                          PostgreSQL with 10 GB under load: move, standby, failover, backup; needs root, postgresql and 50 GB of disk
                          files       instead, the standby of 100,000 small files
                          idle        instead, the processor time for 50 idle volumes, before and after `skep protect`
+                         speed       instead, programs on a volume with a journal, beside the plain disk
+                         far, pages  the same with 30 ms between the hosts, or for pages of WordPress and Gitea
+                         waits       instead, the time without a commit in upgrades, drains and power cuts
+                         cuts        instead, 100 power cuts under PostgreSQL, MariaDB, SQLite and Redis
                          --smoke     a debug build, 140 MB, 1,000 files or 3 volumes
 ";
 pub(crate) use self::control::run as run_control;
@@ -218,7 +222,7 @@ pub(crate) fn run(script: Script, words: &[&str]) -> Result<ExitCode, String> {
 }
 
 /// Returns the program to measure: that of `SKEP_BIN`, or else a new build.
-fn program(workspace: &Workspace, profile: BuildProfile) -> Result<PathBuf, String> {
+pub(crate) fn program(workspace: &Workspace, profile: BuildProfile) -> Result<PathBuf, String> {
     given_program("SKEP_BIN")?.map_or_else(|| build(workspace, "skep", profile), Ok)
 }
 

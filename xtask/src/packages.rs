@@ -60,6 +60,13 @@ const PROXY_NEEDS: &[Need] = &[
     Need { programs: &["h2load"], packages: &["nghttp2-client"], why: "many HTTPS requests" },
 ];
 
+/// Additional tools for `cargo xtask bench volumes`.
+const VOLUME_NEEDS: &[Need] = &[
+    Need { programs: &["mariadb"], packages: &["mariadb-client-core"], why: "the client of a database" },
+    Need { programs: &["sqlite3"], packages: &["sqlite3"], why: "a database in one file" },
+    Need { programs: &["xfs_io"], packages: &["xfsprogs"], why: "power cuts that discard caches" },
+];
+
 /// Tools for building the web page.
 const PAGE_NEEDS: &[Need] = &[Need { programs: &["npm"], packages: &["npm"], why: "building and testing the web page" }];
 
@@ -163,6 +170,11 @@ pub(crate) fn for_isolation() -> Result<(), String> {
 /// Installs missing tools for comparing proxies.
 pub(crate) fn for_proxies() -> Result<(), String> {
     provide(PROXY_NEEDS)
+}
+
+/// Installs missing tools for measuring volumes.
+pub(crate) fn for_volume_bench() -> Result<(), String> {
+    provide(NEEDS).and_then(|()| provide(VOLUME_NEEDS))
 }
 
 /// Installs missing tools for building the web page.

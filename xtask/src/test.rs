@@ -5,6 +5,8 @@ mod report;
 mod selection;
 mod tools;
 
+pub(crate) use tools::provide_conda;
+
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};

@@ -26,6 +26,7 @@ pub(crate) const USAGE: &str = "  vm [--kernel SUITE] [--hosts] [FILTER…]
                          bullseye (Linux 5.10), bookworm (6.1, the default) or trixie (6.12). With --hosts, run the tests of
                          crates/dev/e2e; without a FILTER, those whose results depend on cgroup v2 or systemd
   vm --bench             measure an encrypted overlay in that machine, with the kernel's WireGuard and without it
+  vm --cuts              ten rounds of `bench volumes cuts` in that machine
   vm --systemd [--binary FILE]
                          check the debug build, or FILE, on one machine with systemd, cgroup v2, AppArmor and a firewall: limits,
                          confinement, a reboot, a move, a standby and power-off
@@ -63,6 +64,11 @@ const TESTS: RootContents = RootContents {
         "[Unit]\nAfter=multi-user.target\n[Service]\nType=oneshot\nExecStart=/root/run\n[Install]\nWantedBy=multi-user.target\n",
     )],
 };
+const DATABASES: RootContents = RootContents {
+    packages: "systemd,systemd-sysv,kmod,iproute2,nftables,procps,busybox-static,xfsprogs,postgresql,mariadb-server-core,\
+               mariadb-client-core,sqlite3,redis-server",
+    ..TESTS
+};
 /// Tests whose results depend on the cgroup version or on systemd.
 const OF_CGROUPS: [&str; 7] = [
     "container_lifecycle",
@@ -90,6 +96,7 @@ const DONE: &str = "skep: the tests ended with ";
 pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     match words {
         ["--bench"] => return bench(),
+        ["--cuts"] => return cuts(),
         ["--systemd"] => return systemd::run(None),
         ["--systemd", "--binary", binary] => return systemd::run(Some(Path::new(binary))),
         ["--install"] => return install::run(None, false),
@@ -112,7 +119,7 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
         return Err(format!("usage:\n{USAGE}"));
     }
     let workspace = Workspace::read()?;
-    let root = test_root(&workspace, suite)?;
+    let root = test_root(&workspace, suite, suite, &TESTS)?;
     let programs = compile(&workspace, BuildProfile::Debug, &[set.package], &["--test=*"])?;
     strip(
         &programs.first().ok_or_else(|| format!("{} has no integration tests", set.package))?.path,
@@ -122,11 +129,7 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
         // The emulator is too slow for a debug build.
         strip(&build(&workspace, "skep", BuildProfile::Fast)?, &root.join("usr/local/bin/skep"))?;
         strip(&workspace.target.join("debug/demo"), &root.join("root/demo"))?;
-        for name in ["docker", "busybox"] {
-            let tool = packages::program(name).ok_or_else(|| format!("{name} is missing: `cargo xtask test` installs it"))?;
-            let to = root.join("usr/local/bin").join(name);
-            fs::copy(&tool, &to).map_err(|e| format!("copy {} to {}: {e}", tool.display(), to.display()))?;
-        }
+        ["docker", "busybox"].into_iter().try_for_each(|name| copy_tool(name, &root))?;
     }
     place(&root.join("root/isolate"), &read(&workspace.root.join(".config/isolate"))?, 0o755)?;
     run_at_boot(&root, &test_commands(filters))
@@ -135,7 +138,7 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
 /// Compares both kinds of WireGuard with a plain overlay. Only the ratios mean anything in an emulator.
 fn bench() -> Result<ExitCode, String> {
     let workspace = Workspace::read()?;
-    let root = test_root(&workspace, SUITE)?;
+    let root = test_root(&workspace, SUITE, SUITE, &TESTS)?;
     strip(&build(&workspace, "skep-bench", BuildProfile::Fast)?, &root.join("root/tests"))?;
     let measure = "./tests net --rounds 3 --millis 2000 --only encrypted || code=1";
     let unload = "echo 'install wireguard /bin/false' > /etc/modprobe.d/without.conf; rmmod wireguard || code=1";
@@ -145,13 +148,29 @@ fn bench() -> Result<ExitCode, String> {
     )
 }
 
-/// Returns the root file system for tests, which is created at its first use.
-fn test_root(workspace: &Workspace, suite: &str) -> Result<PathBuf, String> {
+/// Cuts the power of hosts whose mounts and disks are those of Debian's kernel.
+fn cuts() -> Result<ExitCode, String> {
+    let workspace = Workspace::read()?;
+    let root = test_root(&workspace, "databases", SUITE, &DATABASES)?;
+    strip(&build(&workspace, "skep-bench", BuildProfile::Debug)?, &root.join("root/tests"))?;
+    strip(&crate::bench::program(&workspace, BuildProfile::Fast)?, &root.join("usr/local/bin/skep"))?;
+    copy_tool("docker", &root)?;
+    run_at_boot(&root, "systemctl stop postgresql redis-server; modprobe -a fuse loop\n./tests journal cuts 10 || code=1\n")
+}
+
+fn copy_tool(name: &str, root: &Path) -> Result<(), String> {
+    let tool = packages::program(name).ok_or_else(|| format!("{name} is missing: `cargo xtask test` installs it"))?;
+    let to = root.join("usr/local/bin").join(name);
+    fs::copy(&tool, &to).map(drop).map_err(|e| format!("copy {} to {}: {e}", tool.display(), to.display()))
+}
+
+/// Returns a root file system for tests, which is created at its first use.
+fn test_root(workspace: &Workspace, name: &str, suite: &str, contents: &RootContents) -> Result<PathBuf, String> {
     prepare()?;
     let dir = workspace.target.join("vm");
-    let root = dir.join(suite);
+    let root = dir.join(name);
     if !root.join("etc").exists() {
-        make_root(&dir, &root, suite, &TESTS)?;
+        make_root(&dir, &root, suite, contents)?;
     }
     Ok(root)
 }
@@ -165,7 +184,7 @@ fn run_at_boot(root: &Path, commands: &str) -> Result<ExitCode, String> {
     place(&root.join("root/run"), &script, 0o755)?;
     let disk = root.with_file_name("disk.img");
     let _ = fs::remove_file(&disk);
-    succeed(Command::new("mke2fs").args(["-q", "-t", "ext4", "-d"]).arg(root).arg(&disk).arg("3G"))?;
+    succeed(Command::new("mke2fs").args(["-q", "-t", "ext4", "-d"]).arg(root).arg(&disk).arg("8G"))?;
     boot(root, &disk)
 }
 

@@ -1,5 +1,6 @@
 //! `cargo xtask bench volumes`: PostgreSQL under load is moved, copied to a standby, and backed up (`crates/dev/e2e`, program `volumes`). The
-//! part `files` observes the standby of 100,000 small files instead, and `idle` the cost of 50 volumes without changes.
+//! part `files` observes the standby of 100,000 small files instead, and `idle` the cost of 50 volumes without changes. The other
+//! parts measure journals.
 
 use std::process::{Command, ExitCode};
 
@@ -9,7 +10,7 @@ use crate::build::BuildProfile;
 use crate::packages;
 use crate::workspace::{Workspace, exit_code, passes};
 
-/// Runs the benchmark. Fails if a move loses a row.
+/// Runs the benchmark. Fails if a committed row is lost.
 pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     // Size in megabytes, files or volumes, and seconds for which the standby is observed.
     let (profile, numbers): (_, &[&str]) = match words {
@@ -19,13 +20,21 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
         ["files", "--smoke"] => (BuildProfile::Debug, &["files", "1000", "5"]),
         ["idle"] => (BuildProfile::Fast, &["idle", "50", "110"]),
         ["idle", "--smoke"] => (BuildProfile::Debug, &["idle", "3", "2"]),
-        other => return Err(format!("bench volumes: unknown words {}: expected [files|idle] [--smoke]", other.join(" "))),
+        [part @ ("speed" | "far")] => (BuildProfile::Fast, &[*part, "3"]),
+        ["pages"] => (BuildProfile::Fast, &["pages", "30"]),
+        ["waits"] => (BuildProfile::Fast, &["waits", "3"]),
+        ["cuts"] => (BuildProfile::Fast, &["cuts", "100"]),
+        [part @ ("speed" | "far" | "pages" | "waits"), "--smoke"] => (BuildProfile::Debug, &[*part, "1"]),
+        ["cuts", "--smoke"] => (BuildProfile::Debug, &["cuts", "2"]),
+        other => return Err(format!("bench volumes: unknown words {}: expected [PART] [--smoke]", other.join(" "))),
     };
-    packages::for_tests()?;
+    let program = if matches!(numbers[0], "speed" | "far" | "pages" | "waits" | "cuts") { "journal" } else { "volumes" };
+    packages::for_volume_bench()?;
     let workspace = Workspace::read()?;
     let skep = super::program(&workspace, profile)?;
     let driver = super::driver(&workspace)?;
+    let conda = (numbers[0] == "pages").then(crate::test::provide_conda).transpose()?.map(|folder| ("SKEP_CONDA", folder));
     let _turn = Turn::take()?;
     println!("{}\n", table::machine());
-    passes(Command::new(&driver).arg("volumes").args(numbers).env("SKEP_BIN", &skep)).map(exit_code)
+    passes(Command::new(&driver).arg(program).args(numbers).env("SKEP_BIN", &skep).envs(conda)).map(exit_code)
 }

@@ -85,7 +85,7 @@ pub(super) fn provide(workspace: &Workspace, selection: &Selection<'_>) -> Resul
 }
 
 /// Downloads the programs of conda-forge, and returns their folder.
-fn provide_conda() -> Result<std::path::PathBuf, String> {
+pub(crate) fn provide_conda() -> Result<std::path::PathBuf, String> {
     let folder = cache::path(&format!("conda-{}", cache::key(CONDA)))?;
     let done = folder.join("installed");
     if !done.exists() {

@@ -2,6 +2,7 @@
 
 mod entry;
 mod guests;
+mod journal;
 mod live;
 mod overload;
 mod page;
@@ -16,6 +17,7 @@ pub(crate) fn run(name: &str, words: &[&str]) -> Option<ExitCode> {
         // `entry` is the proxy itself, which `net` starts.
         "entries" => entry::main,
         "guests" => guests::main,
+        "journal" => journal::main,
         "live" => live::main,
         "overload" => overload::main,
         "page" => page::main,

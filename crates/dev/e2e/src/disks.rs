@@ -1,5 +1,5 @@
-//! Gives each host's manager its own disk: a file system on a loop device, whose speed the kernel can limit. A host that loses
-//! power unmounts its disk; the test mounts it again.
+//! Gives the manager or the volumes of each host their own disk: a file system on a loop device, whose speed the kernel can limit. A
+//! host that loses power unmounts its disk; the test mounts it again.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 
 use crate::testbed::{LONG, Testbed};
 
-/// Size of a disk: enough for a manager's log and snapshots. The file is sparse.
-const SIZE: u64 = 256 << 20;
+/// Sizes of the disks for a manager's log and snapshots, and for volumes. The files are sparse.
+const SIZES: (u64, u64) = (256 << 20, 8 << 30);
 
 /// The disks of all hosts.
 #[derive(Debug)]
-pub struct Disks<'a>(&'a Testbed);
+pub struct Disks<'a>(&'a Testbed, fn(&Testbed, &str) -> PathBuf);
 
 fn run(program: &str, args: &[&str]) -> Result<(), String> {
     let out = Command::new(program).args(args).output().map_err(|e| format!("start {program}: {e}"))?;
@@ -37,10 +37,30 @@ impl<'a> Disks<'a> {
     /// # Errors
     /// If the kernel has no loop devices, or a file system cannot be created.
     pub fn insert_everywhere(bed: &'a Testbed) -> Result<Self, String> {
-        let disks = Self(bed);
+        Self(bed, Testbed::swarm_dir).create(SIZES.0)
+    }
+
+    /// The same for the volumes of each host, which must have none.
+    ///
+    /// # Errors
+    /// Those of [`insert_everywhere`](Self::insert_everywhere).
+    pub fn for_volumes(bed: &'a Testbed) -> Result<Self, String> {
+        Self(bed, |bed, host| bed.host(host).data_root(&bed.playground.place).join("volumes")).create(SIZES.1)
+    }
+
+    /// Stops the file system of a host, which loses everything that is not on its disk.
+    ///
+    /// # Errors
+    /// If `xfs_io` is missing.
+    pub fn discard_cache(&self, host: &str) -> Result<(), String> {
+        run("xfs_io", &["-x", "-c", "shutdown", &self.1(self.0, host).to_string_lossy()])
+    }
+
+    fn create(self, size: u64) -> Result<Self, String> {
+        let (bed, disks) = (self.0, self);
         for host in &bed.playground.hosts {
             let file = disks.file(&host.name);
-            io("make", &file, std::fs::File::create(&file).and_then(|f| f.set_len(SIZE)))?;
+            io("make", &file, std::fs::File::create(&file).and_then(|f| f.set_len(size)))?;
             run("mkfs.ext4", &["-q", &file.to_string_lossy()])?;
             bed.stop_daemon(&host.name);
             let inserted = disks.insert(&host.name);
@@ -60,7 +80,7 @@ impl<'a> Disks<'a> {
     /// # Errors
     /// If the kernel reports an error.
     pub fn insert(&self, host: &str) -> Result<(), String> {
-        let (file, at) = (self.file(host), self.0.swarm_dir(host));
+        let (file, at) = (self.file(host), self.1(self.0, host));
         io("make", &at, std::fs::create_dir_all(&at))?;
         let end = Instant::now() + LONG;
         while in_use(&file) {
@@ -78,7 +98,7 @@ impl<'a> Disks<'a> {
     /// If the kernel or its control groups do not support limits.
     pub fn slow(&self, host: &str, writes: Option<u32>) -> Result<(), String> {
         let bed = self.0;
-        let at = bed.swarm_dir(host);
+        let at = self.1(bed, host);
         let device = io("look at", &at, rustix::fs::stat(&at).map_err(Into::into))?.st_dev;
         let device = format!("{}:{}", rustix::fs::major(device), rustix::fs::minor(device));
         let pid = bed.host(host).daemon(&bed.playground.place).ok_or_else(|| format!("{host} has no daemon"))?;

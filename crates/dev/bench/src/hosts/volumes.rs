@@ -1,5 +1,5 @@
 //! `volumes MEGABYTES SECONDS`: the part of `cargo xtask bench volumes` that needs a real swarm. Moves PostgreSQL under load, observes its
-//! standby for some seconds, lets it take over, and makes two backups.
+//! periodic copies for some seconds, lets it take over, and makes two backups.
 //!
 //! `volumes files COUNT SECONDS`: observes the standby of many small files.
 //!
@@ -28,7 +28,25 @@ fn service(bed: &Testbed) -> Value {
 
 /// Returns the processor time of a host's daemon in seconds.
 fn processor_time(bed: &Testbed, host: &str) -> f64 {
-    let pid = bed.host(host).daemon(&bed.playground.place).unwrap_or_default();
+    time_of(bed.host(host).daemon(&bed.playground.place).unwrap_or_default())
+}
+
+/// Returns the processes that serve the mounted volumes of a host.
+fn file_server(bed: &Testbed, host: &str) -> Vec<i32> {
+    let end = format!("\0{}/volume-fs\0", bed.host(host).exec_root(&bed.playground.place).display());
+    let all =
+        std::fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(|one| one.file_name().to_str()?.parse().ok());
+    all.filter(|pid| std::fs::read_to_string(format!("/proc/{pid}/cmdline")).is_ok_and(|line| line.ends_with(&end))).collect()
+}
+
+/// Returns the share of a process in the memory, in MiB.
+fn memory_of(pid: i32) -> f64 {
+    let sums = std::fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).unwrap_or_default();
+    let kibibytes = sums.lines().find_map(|line| line.strip_prefix("Pss:")?.split_whitespace().next()?.parse().ok());
+    kibibytes.unwrap_or(f64::NAN) / 1024.0
+}
+
+fn time_of(pid: i32) -> f64 {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     stat.split(' ').skip(13).take(2).filter_map(|ticks| ticks.parse::<f64>().ok()).sum::<f64>() / 100.0
 }
@@ -42,7 +60,11 @@ fn age(bed: &Testbed, host: &str) -> Option<f64> {
 }
 
 fn observe_standby(bed: &Testbed, longest_gap: impl Fn(Instant) -> Duration, [primary, standby]: [&str; 2], time: Duration) {
-    skep(bed, "manager", &format!("service update -d --label-add skep.volume.copies=2 {NAME}"));
+    skep(
+        bed,
+        "manager",
+        &format!("service update -d --label-add skep.volume.copies=2 --label-add skep.volume.sync=off {NAME}"),
+    );
     let began = Instant::now();
     while service(bed)["Standbys"][0]["State"] != "current" {
         assert!(began.elapsed() < FIRST_COPY, "{}", skep(bed, "manager", &format!("why {NAME}")));
@@ -132,7 +154,7 @@ fn observe_files(count: u64, time: Duration) -> ExitCode {
 
 const HOSTS: [&str; 3] = ["manager", "worker1", "worker2"];
 
-/// Returns the share of a core in percent that the daemon and the shims of each host use for some time.
+/// Returns the share of a core in percent that the daemon, the file server and the shims of each host use for some time.
 fn idle_shares(bed: &Testbed, time: Duration) -> [f64; 3] {
     let field = |pid: &str, file: &str, index: usize| {
         std::fs::read_to_string(format!("/proc/{pid}/{file}")).ok()?.split(' ').nth(index).map(str::to_owned)
@@ -142,7 +164,8 @@ fn idle_shares(bed: &Testbed, time: Duration) -> [f64; 3] {
     let containers = HOSTS.map(|host| bed.processes(host));
     let used = || -> [f64; 3] {
         let shims = |index: usize| containers[index].iter().map(|one| shim(one).unwrap_or(f64::NAN)).sum::<f64>() / 1e9;
-        std::array::from_fn(|index| processor_time(bed, HOSTS[index]) + shims(index))
+        let server = |index: usize| file_server(bed, HOSTS[index]).into_iter().map(time_of).sum::<f64>();
+        std::array::from_fn(|index| processor_time(bed, HOSTS[index]) + server(index) + shims(index))
     };
     let before = used();
     std::thread::sleep(time);
@@ -168,10 +191,12 @@ fn observe_idle(count: usize, time: Duration) -> ExitCode {
         .unwrap_or_else(|e| panic!("{e}"));
     skep(&bed, "manager", &format!("up -d -f {dir}/compose.yml"));
     let before = idle_shares(&bed, time);
+    skep(&bed, "manager", "stack stop idle");
     skep(&bed, "manager", &format!("protect --to {dir}/backups --key {dir}/key"));
+    skep(&bed, "manager", "stack start idle");
     let is_protected = |service: &&Value| {
         let backups = service["Backup"]["Volumes"].as_object();
-        service["Standbys"][0]["State"] == "current"
+        service["Standbys"][0]["Synchronous"][0].is_string()
             && backups.is_some_and(|all| all.values().any(|one| one["Last"].is_object()))
     };
     let protected = || {
@@ -189,6 +214,9 @@ fn observe_idle(count: usize, time: Duration) -> ExitCode {
         let each = shares.map(|share| format!("{share:.1} %")).join(", ");
         println!("| {what} | {each} | {:.1} % |", shares.iter().sum::<f64>());
     }
+    let memory = HOSTS.map(|host| file_server(&bed, host).into_iter().map(memory_of).sum::<f64>());
+    let each = memory.map(|size| format!("{size:.0} MiB")).join(", ");
+    println!("| Memory of the file servers | {each} | {:.0} MiB |", memory.iter().sum::<f64>());
     ExitCode::SUCCESS
 }
 
