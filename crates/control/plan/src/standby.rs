@@ -536,7 +536,7 @@ pub(crate) fn advance(
     let primary = reported_state(store, old, report(old.primary), now);
     let facts = StandbyFacts {
         primary,
-        has_tasks: primary == PrimaryState::Leaving && handover::has_tasks(store, old),
+        has_tasks: primary == PrimaryState::Leaving && handover::has_tasks(store, old, now),
         can_run: can_take_over(store, users, old),
         is_manual,
         elapsed: now.since(old.since),

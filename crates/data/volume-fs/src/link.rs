@@ -221,7 +221,13 @@ impl Link {
     /// Adds a change to a journal.
     pub(crate) fn append(&self, id: JournalId, draft: Draft) {
         let (now, mut queue) = (uptime(), lock(&self.queue));
+        // A burst would delay the sync calls of the other journals, or end them.
+        let is_crowded = queue.streams.iter().any(|(other, stream)| *other != id && stream.is_waiting)
+            || KEPT.load(Ordering::Relaxed) > MAX_BACKLOG.1 / 2;
         let Some(stream) = queue.streams.get_mut(&id) else { return };
+        if is_crowded {
+            stream.flow.forbid_burst();
+        }
         let position = stream.flow.append(draft.length(), now);
         stream.throttle(now);
         let is_too_much = stream.flow.backlog() > MAX_BACKLOG.0 || KEPT.load(Ordering::Relaxed) > MAX_BACKLOG.1;

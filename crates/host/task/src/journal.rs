@@ -133,6 +133,11 @@ impl Flow {
         self.burst = if position == self.end { WINDOW.1 } else { self.burst.saturating_sub(gained / 2) };
     }
 
+    /// Limits writers to the window until the standby has caught up.
+    pub fn forbid_burst(&mut self) {
+        self.burst = 0;
+    }
+
     /// True if a sync call would have waited too long.
     #[must_use]
     pub fn is_stalled(&self, now: Duration) -> bool {

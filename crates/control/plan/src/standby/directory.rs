@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use skep_state::Store;
 use skep_types::object::{Node, TaskState};
+use skep_types::spec::Availability;
 use skep_types::standby::{Failover, Standby, StandbyStep};
 use skep_types::volume_record::VolumeRecord;
 use skep_types::volume_set::VolumeSet;
@@ -83,9 +84,12 @@ pub(super) fn is_slow(node: &Node, volumes: &[String]) -> bool {
 
 /// True if a standby takes over because it has the directories of its volumes.
 pub(super) fn returns(store: &Store, standby: &Standby, now: Time) -> bool {
+    // After a failed return, a paused node would not start the task again.
+    let may_stop = standby.handover.is_some()
+        || store.node(standby.primary).is_none_or(|node| node.spec.availability != Availability::Pause);
     let is_prepared = match standby.step {
         StandbyStep::Outdated => false,
-        StandbyStep::Current => standby.error.is_none() && standby.changed.is_none(),
+        StandbyStep::Current => may_stop && standby.error.is_none() && standby.changed.is_none(),
         StandbyStep::TakingOver => now.since(standby.since) < LAST_COPY && standby.changed.is_none(),
         StandbyStep::Installing => true,
     };

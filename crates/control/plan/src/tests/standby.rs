@@ -121,6 +121,17 @@ fn drain_leaves_the_lease_to_a_task_that_is_still_stopping() {
 }
 
 #[test]
+fn task_that_never_ends_delays_a_drain_only_for_a_while() {
+    let mut w = Testbed::protected(3);
+    w.node(w.standby().primary.0, |n| n.spec.availability = Availability::Drain);
+    for (seconds, step) in [(0, StandbyStep::Current), (50, StandbyStep::Current), (50, StandbyStep::TakingOver)] {
+        w.now = w.now.after(Duration::from_secs(seconds));
+        w.reconcile_sets(&StandbyReports::new());
+        assert_eq!(w.standby().step, step);
+    }
+}
+
+#[test]
 fn forecast_of_a_drain_agrees_with_the_takeover() {
     type Change = fn(&mut Testbed, &Standby);
     let cases: [(Change, Option<&str>); 6] = [

@@ -47,7 +47,9 @@ impl VolumeStore {
     /// Replaces the files in the directory of a volume, and keeps the present ones. Can be repeated.
     pub(super) fn install_in_place(&self, id: MoveId, name: &str, received: &Path) -> io::Result<()> {
         let _turn = crate::lock(&self.replacing);
-        self.complete(name)?;
+        let pending = self.directory(name).and_then(|stored| stored.replacement);
+        let is_own = pending.is_some_and(|pending| pending.id == id && pending.aside.is_some());
+        self.complete(name).or_else(|error| if is_own { self.take_back(name, received, error) } else { Err(error) })?;
         if self.has_installed(id, name) {
             return Ok(());
         }
@@ -71,21 +73,19 @@ impl VolumeStore {
         let replacement =
             Replacement { id, source: Some(incoming.clone()), aside: Some(kept.join("_data")), is_emptied: false };
         self.record_step(name, Some(replacement))?;
-        let completed = fs::rename(received, &incoming).and_then(|()| self.complete(name));
-        // Only a copy can lack space. Renames are completed by the next attempt.
-        let is_copied = self.directory(name).is_some_and(|stored| stored.directory.is_on_other_disk);
-        if completed.is_err() {
-            let is_abandoned = self.abandon(name)?;
-            if !is_abandoned && is_copied {
-                self.record_return(id, name)?;
-            }
-            if is_abandoned || is_copied {
-                // The copy of a standby may be the only one.
-                unless_missing(fs::rename(&incoming, received))?;
-                self.complete(name)?;
-            }
+        fs::rename(received, &incoming)
+            .and_then(|()| self.complete(name))
+            .or_else(|error| self.take_back(name, received, error))
+    }
+
+    /// Takes back a replacement that has failed, and returns its error. Only a copy can lack space: renames are completed later.
+    fn take_back(&self, name: &str, received: &Path, error: io::Error) -> io::Result<()> {
+        if self.abandon(name)? || self.directory(name).is_some_and(|stored| stored.directory.is_on_other_disk) {
+            // The copy of a standby may be the only one.
+            unless_missing(fs::rename(self.root.join(name).join(INCOMING), received))?;
+            self.complete(name)?;
         }
-        completed
+        Err(error)
     }
 
     /// Decides to return to the files that an order has put aside.
@@ -134,6 +134,10 @@ impl VolumeStore {
         if !replacement.is_emptied && replacement.source.as_ref().is_some_and(|source| !source.exists()) {
             // The daemon was killed before it had the new files.
             return self.record_step(name, None);
+        }
+        if replacement.aside.is_some() && replacement.source.as_ref().is_some_and(|source| !source.exists()) {
+            // The new files were taken back.
+            return self.record_return(replacement.id, name).and_then(|()| self.complete(name));
         }
         let dir = open_for_return(name, &directory.path, &Default::default())?;
         let found = self.locate(&directory.path, &dir)?;
