@@ -243,6 +243,8 @@ impl<'a> Call<'a> {
 
     fn look_up(&mut self) -> Result<(), Errno> {
         let (name, dir) = (self.take_name()?, self.open(Access::Path)?);
+        // Each name in the root stands for the directory of the volume; see `setup::attach`.
+        let name = if self.node == FUSE_ROOT_ID { c"." } else { name };
         match FileHandle::of(&dir, name) {
             // An entry without a node lets the kernel remember that the name is free.
             Err(Errno::NOENT) => self.put(&fuse_entry_out { entry_valid: VALID, ..fuse_entry_out::default() }),

@@ -90,7 +90,7 @@ impl Nodes {
             if row.lookups == 0 {
                 keeper.release(key);
                 table.free.extend((id > FUSE_ROOT_ID).then_some(id));
-            } else {
+            } else if id != FUSE_ROOT_ID {
                 table.by_handle.insert(handle, id);
             }
             table.nodes.push((row.lookups > 0).then(|| Node {
@@ -105,6 +105,8 @@ impl Nodes {
         let nodes = Self { table: Mutex::new(table), rows: rows.try_clone()?.into(), below, keeper, mount };
         if is_new {
             nodes.add(FileHandle::of(&nodes.below, c"")?)?;
+            // The directory gets a second node, which is the one that programs see.
+            lock(&nodes.table).by_handle.clear();
         }
         Ok(nodes)
     }

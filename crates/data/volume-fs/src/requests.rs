@@ -86,9 +86,10 @@ impl Client<'_> {
                 if self.find(&volume).is_err() {
                     *last += 1;
                     let order = Order { id: *last, volume, path: &path, rule, needs_id_maps, source: &server.dir };
-                    let mount = setup::mount(order, &server.shared).inspect_err(|_| server.release(*last))?;
+                    let (mount, root) = setup::prepare(order, &server.shared).inspect_err(|_| server.release(*last))?;
                     server.add(&mount);
                     mount.gate.release();
+                    setup::attach(&mount, &root).inspect_err(|_| server.forget(&mount))?;
                 }
             }
             Request::Unmount { volume, is_forced } => {

@@ -8,13 +8,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fuse_abi::linux::*;
+use nix::sched::{CloneFlags, unshare};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{
-    AtFlags, MemfdFlags, Mode, OFlags, StatVfsMountFlags, StatxFlags, fstatfs, fstatvfs, makedev, memfd_create, openat, statx,
+    AtFlags, CWD, MemfdFlags, Mode, OFlags, StatVfsMountFlags, StatxFlags, fstatfs, fstatvfs, makedev, memfd_create, openat,
+    statx,
 };
 use rustix::mount::{
-    FsMountFlags, FsOpenFlags, MountAttrFlags, MoveMountFlags, UnmountFlags, fsconfig_create, fsconfig_set_flag,
-    fsconfig_set_string, fsmount, fsopen, move_mount, unmount,
+    FsMountFlags, FsOpenFlags, MountAttrFlags, MountPropagationFlags, MoveMountFlags, OpenTreeFlags, UnmountFlags,
+    fsconfig_create, fsconfig_set_flag, fsconfig_set_string, fsmount, fsopen, mount_change, move_mount, open_tree, unmount,
 };
 use skep_archive::mounts::VOLUME_FS;
 use skep_linux::file_server::FileHandle;
@@ -145,8 +147,8 @@ pub(crate) struct Order<'a> {
     pub(crate) source: &'a Path,
 }
 
-/// Mounts a volume. Its gate has a hold. After an error, the keeper may have some of its items.
-pub(crate) fn mount(order: Order<'_>, shared: &Shared) -> io::Result<Arc<Mount>> {
+/// Prepares the mount of a volume, and returns it with its root. Its gate has a hold. After an error, the keeper may have some of its items.
+pub(crate) fn prepare(order: Order<'_>, shared: &Shared) -> io::Result<(Arc<Mount>, OwnedFd)> {
     let Order { id, volume, path, rule, needs_id_maps, source } = order;
     let below = open_below(path)?;
     let device = rustix::fs::open("/dev/fuse", OFlags::RDWR | OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty())
@@ -160,16 +162,25 @@ pub(crate) fn mount(order: Order<'_>, shared: &Shared) -> io::Result<Arc<Mount>>
     {
         shared.keeper.hold([id, item], fd);
     }
-    let mount = Mount::open(id, shared)?;
-    move_mount(
-        &detached,
-        "",
-        &mount.below,
-        "",
-        MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH,
-    )?;
-    *lock(&mount.busy) = Some(detached);
-    Ok(mount)
+    Ok((Mount::open(id, shared)?, detached))
+}
+
+/// Covers the directory of a volume with a child of the file system's root. The server must answer its requests.
+///
+/// Some kernels never cache the ACL of the root itself, so each path of another user than its owner would cost a request.
+pub(crate) fn attach(mount: &Mount, root: &OwnedFd) -> io::Result<()> {
+    let from_descriptor = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH;
+    // Before Linux 6.15, only a part of an attached mount can be cloned. That happens in a namespace that ends with this thread.
+    let clone = || -> io::Result<OwnedFd> {
+        unshare(CloneFlags::CLONE_NEWNS)?;
+        mount_change("/", MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)?;
+        move_mount(root, "", CWD, "/", from_descriptor)?;
+        Ok(open_tree(root, "volume", OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC)?)
+    };
+    let child = std::thread::scope(|scope| scope.spawn(clone).join()).map_err(|_panic| io::ErrorKind::Other)??;
+    move_mount(&child, "", &mount.below, "", from_descriptor | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH)?;
+    *lock(&mount.busy) = Some(child);
+    Ok(())
 }
 
 impl Mount {

@@ -214,7 +214,7 @@ fn observe_idle(count: usize, time: Duration) -> ExitCode {
         let each = shares.map(|share| format!("{share:.1} %")).join(", ");
         println!("| {what} | {each} | {:.1} % |", shares.iter().sum::<f64>());
     }
-    let memory = HOSTS.map(|host| file_server(&bed, host).into_iter().map(memory_of).sum::<f64>());
+    let memory = HOSTS.map(|host| file_server(&bed, host).into_iter().map(memory_of).sum::<f64>().abs());
     let each = memory.map(|size| format!("{size:.0} MiB")).join(", ");
     println!("| Memory of the file servers | {each} | {:.0} MiB |", memory.iter().sum::<f64>());
     ExitCode::SUCCESS

@@ -56,7 +56,7 @@ pub(super) fn compare(bin: &Path, count: u64) -> bool {
     {
         let rate = |copies: &str| {
             let began = Instant::now();
-            let pages = bed.sh("manager", &format!("curl -sSf '{host}:{}&n=[1-{count}]'", url.replace('@', copies))).ok();
+            let pages = bed.sh("manager", &format!("curl -sSfL '{host}:{}&n=[1-{count}]'", url.replace('@', copies))).ok();
             assert!(pages.contains(text), "{pages}");
             60.0 * count as f64 / began.elapsed().as_secs_f64()
         };
