@@ -47,7 +47,7 @@ const EMULATED: &str = "no_timer_check mitigations=off cryptomgr.notests init_on
 /// The processor of x86-64 machines. With all features of the emulator, programs take four times as long to start.
 const PROCESSOR: &str = "Westmere";
 /// Time limit in seconds: an emulator is 10 to 20 times slower than its host.
-const LIMIT: &str = "1800";
+const LIMIT: &str = "3600";
 /// Kernel modules that the tests need and that nothing else loads in the machine.
 const MODULES: &str = "vxlan macvlan ipvlan 8021q bridge nf_tables sctp";
 /// Contents of a root file system, except for its kernel.
@@ -155,7 +155,10 @@ fn cuts() -> Result<ExitCode, String> {
     strip(&build(&workspace, "skep-bench", BuildProfile::Debug)?, &root.join("root/tests"))?;
     strip(&crate::bench::program(&workspace, BuildProfile::Fast)?, &root.join("usr/local/bin/skep"))?;
     copy_tool("docker", &root)?;
-    run_at_boot(&root, "systemctl stop postgresql redis-server; modprobe -a fuse loop\n./tests journal cuts 10 || code=1\n")
+    run_at_boot(
+        &root,
+        "systemctl stop postgresql redis-server; modprobe -a fuse loop\n./tests journal cuts 10 1000 || code=1\n",
+    )
 }
 
 fn copy_tool(name: &str, root: &Path) -> Result<(), String> {

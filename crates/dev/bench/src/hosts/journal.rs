@@ -5,7 +5,7 @@
 //!
 //! `journal waits ROUNDS`: the longest time without a commit of PostgreSQL, for each kind of event.
 //!
-//! `journal cuts COUNT`: power cuts under four databases.
+//! `journal cuts COUNT [MILLISECONDS]`: power cuts under four databases, which commit at this interval.
 
 mod cuts;
 mod distance;
@@ -19,6 +19,9 @@ use std::time::{Duration, Instant};
 use skep_e2e::database::{self, NAME, Writer};
 use skep_e2e::testbed::Testbed;
 use skep_e2e::{that, wait};
+
+/// Interval of checks that call a daemon. More would keep an emulator busy.
+const POLL: Duration = Duration::from_millis(300);
 
 fn skep(bed: &Testbed, line: &str) -> String {
     bed.skep("manager", &line.split(' ').collect::<Vec<_>>()).ok()
@@ -38,6 +41,7 @@ fn create(bed: &Testbed, name: &str, copies: u8, script: &str) {
 /// Waits until the standby of a service has every commit. Returns the primary and the node with the copy.
 fn await_sync(bed: &Testbed, service: &str) -> [&'static str; 2] {
     let primary = wait(&format!("the journal of {service}"), || {
+        std::thread::sleep(POLL);
         let standby = bed.api("manager", "GET", &format!("/services/{service}"), None)?["Standbys"][0].clone();
         let is_in_sync = standby["State"] == "current" && standby["Synchronous"][0].is_string();
         that(is_in_sync, standby.to_string()).map(|()| standby["Primary"].clone())
@@ -109,13 +113,13 @@ fn waits(bin: &Path, rounds: u64) -> bool {
 }
 
 pub(super) fn main(words: &[&str]) -> ExitCode {
-    let number = words.get(1).and_then(|word| word.parse().ok());
-    let has_passed = match (words.first().copied(), number, database::programs()) {
+    let number = |index: usize| words.get(index).and_then(|word| word.parse().ok());
+    let has_passed = match (words.first().copied(), number(1), database::programs()) {
         (Some("speed"), Some(seconds), Some(bin)) => speed::compare(&bin, seconds, false),
         (Some("far"), Some(seconds), Some(bin)) => speed::compare(&bin, seconds, true),
         (Some("pages"), Some(count), Some(bin)) => pages::compare(&bin, count),
         (Some("waits"), Some(rounds), Some(bin)) => waits(&bin, rounds),
-        (Some("cuts"), Some(count), Some(bin)) => cuts::run(&bin, count),
+        (Some("cuts"), Some(count), Some(bin)) => cuts::run(&bin, count, Duration::from_millis(number(2).unwrap_or(10))),
         _ => {
             eprintln!("journal: expected speed, far, pages, waits or cuts with a number; needs the Debian package postgresql");
             false

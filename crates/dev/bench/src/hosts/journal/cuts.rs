@@ -3,13 +3,14 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 use serde_json::Value;
 use skep_e2e::disks::Disks;
 use skep_e2e::testbed::Testbed;
 use skep_e2e::{that, wait};
 
-use super::{await_sync, create, load_busybox, skep};
+use super::{POLL, await_sync, create, load_busybox, skep};
 
 const WORKERS: [&str; 2] = ["worker1", "worker2"];
 
@@ -25,21 +26,21 @@ const DATABASES: [(&str, &str, &str); 4] = [
         "mariadb",
         "[ -e my ] || mariadb-install-db --no-defaults --datadir=/data/my; \
          mariadbd --no-defaults --datadir=/data/my --socket=/tmp/s --skip-grant-tables --innodb-log-file-size=8M & \
-         sql() { mariadb --no-defaults -S /tmp/s -Nn test; }; until echo | sql; do sleep 0.1; done",
+         sql() { mariadb --no-defaults -S /tmp/s -Nn test; }; until echo | sql; do sleep 1; done",
         "echo 'CHECK TABLE t EXTENDED' | sql | grep -q OK && echo ok",
     ),
     ("sqlite", "sql() { sqlite3 -bail db; }; echo 'PRAGMA journal_mode=WAL;' | sql", "echo 'PRAGMA integrity_check;' | sql"),
     (
         "redis",
-        "redis-server --appendonly yes --appendfsync always > /tmp/log & until redis-cli ping | grep PONG; do sleep 0.1; done",
+        "redis-server --appendonly yes --appendfsync always > /tmp/log & until redis-cli ping | grep PONG; do sleep 1; done",
         "redis-check-aof appendonlydir/*.manifest > /dev/null && echo ok",
     ),
 ];
 const SQL: &str = r#"echo 'CREATE TABLE IF NOT EXISTS t (n int PRIMARY KEY);' | sql; n=$(echo 'SELECT count(*) FROM t;' | sql)
 echo "$n $(check)" > /tmp/found
-while n=$((n+1)); do echo "INSERT INTO t VALUES ($n); SELECT 'NAME $n';"; sleep 0.01; done | sql"#;
+while n=$((n+1)); do echo "INSERT INTO t VALUES ($n); SELECT 'NAME $n';"; sleep PAUSE; done | sql"#;
 const REDIS: &str = r#"echo "$(redis-cli incrby n 0) $(check)" > /tmp/found
-redis-cli -r -1 -i 0.01 eval "return 'NAME ' .. redis.call('incr', 'n')" 0"#;
+redis-cli -r -1 -i PAUSE eval "return 'NAME ' .. redis.call('incr', 'n')" 0"#;
 
 /// Returns the last row that a database has acknowledged on any host. The logs are not on the disks that lose their caches.
 fn acknowledged(bed: &Testbed, name: &str) -> u64 {
@@ -55,22 +56,25 @@ fn acknowledged(bed: &Testbed, name: &str) -> u64 {
 /// Waits for a task that is not the old one. Returns its container, the rows that it has found, and whether they have passed the check.
 fn found(bed: &Testbed, name: &str, old: &str) -> (String, u64, bool) {
     wait(&format!("the start of {name}"), || {
+        std::thread::sleep(POLL);
         let task = bed.running("manager", name).pop().filter(|task| task.container != old);
-        let task = task.ok_or_else(|| bed.skep("manager", &["why", name]).out)?;
+        let task = task.ok_or_else(|| bed.log("manager"))?;
         let text = fs::read_to_string(format!("/proc/{}/root/tmp/found", task.pid)).unwrap_or_default();
-        let (rows, check) = text.split_once(' ').ok_or_else(|| bed.skep("manager", &["service", "logs", "-n9", name]).out)?;
+        let (rows, check) = text.split_once(' ').ok_or("it has not checked its rows")?;
         Ok((task.container, rows.parse().unwrap_or(0), check.trim() == "ok"))
     })
 }
 
-pub(super) fn run(bin: &Path, count: u64) -> bool {
+/// `pause` is the time between the commits of each database.
+pub(super) fn run(bin: &Path, count: u64, pause: Duration) -> bool {
     let bed = Testbed::swarm_with_defaults(3, 1);
     let disks = Disks::for_volumes(&bed).unwrap_or_else(|e| panic!("{e}"));
     load_busybox(&bed);
     // All begin on one host, so each cut concerns all.
     skep(&bed, "node update --availability pause worker2");
     let mut containers = DATABASES.map(|(name, start, check)| {
-        let writes = if name == "redis" { REDIS } else { SQL }.replace("NAME", name);
+        let writes =
+            if name == "redis" { REDIS } else { SQL }.replace("NAME", name).replace("PAUSE", &pause.as_secs_f64().to_string());
         let script = format!("cd /data; export PATH={}:$PATH; check() {{ {check}; }}; {start}\n{writes}", bin.display());
         let as_nobody = "exec start-stop-daemon -S -c nobody -x /bin/sh -n none -- /tmp/script";
         create(&bed, name, 2, &format!("cat > /tmp/script <<'END'\n{script}\nEND\nchown nobody /data; {as_nobody}"));
@@ -82,7 +86,10 @@ pub(super) fn run(bin: &Path, count: u64) -> bool {
         let [primary, standby] = DATABASES.map(|(name, ..)| await_sync(&bed, name))[0];
         let before = DATABASES.map(|(name, ..)| acknowledged(&bed, name));
         for ((name, ..), before) in DATABASES.iter().zip(before) {
-            wait(&format!("commits of {name}"), || that(acknowledged(&bed, name) > before + 10 + cut % 7, "too few"));
+            wait(&format!("commits of {name}"), || {
+                std::thread::sleep(pause);
+                that(acknowledged(&bed, name) > before + 10 + cut % 7, "too few")
+            });
         }
         // If both hosts lose power, only what the standby has synced remains.
         let hosts = if cut % 2 == 0 { vec![primary, standby] } else { vec![primary] };

@@ -18,7 +18,8 @@ const ONE_WAY: Duration = Duration::from_millis(15);
 
 /// Passes on the bytes of one socket to another one, until either ends.
 fn delay(from: Arc<File>, to: Arc<File>) {
-    let (sender, pieces) = mpsc::channel();
+    // More pieces than arrive during the delay.
+    let (sender, pieces) = mpsc::sync_channel(4096);
     spawn(move || {
         let mut buffer = vec![0; 256 << 10];
         while let Ok(length @ 1..) = (&*from).read(&mut buffer)
