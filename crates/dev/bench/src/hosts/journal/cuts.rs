@@ -50,7 +50,7 @@ fn acknowledged(bed: &Testbed, name: &str) -> u64 {
         dirs.filter_map(|dir| fs::read_to_string(dir.path().join(format!("{}-json.log", dir.file_name().display()))).ok());
     let number =
         |line: &str| serde_json::from_str::<Value>(line).ok()?["log"].as_str()?.strip_prefix(name)?.trim().parse().ok();
-    logs.filter_map(|log| log.lines().rev().take(3).find_map(number)).max().unwrap_or(0)
+    logs.filter_map(|log| log.lines().rev().find_map(number)).max().unwrap_or(0)
 }
 
 /// Waits for a task that is not the old one. Returns its container, the rows that it has found, and whether they have passed the check.
