@@ -101,6 +101,9 @@ pub struct VolumeMove {
     /// The managers have begun the move, because constraints exclude the source.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_automatic: bool,
+    /// The standby of the source's files, with its node, if the source keeps them. The next one continues with its copy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub former_standby: Option<(MoveId, NodeId)>,
     /// The files come from backups and not from the source, which is then the previous holder.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<Box<crate::restore::Restore>>,
@@ -133,6 +136,7 @@ impl VolumeMove {
             is_confirmed: false,
             repin: false,
             is_automatic: false,
+            former_standby: None,
             restore: None,
         }
     }

@@ -234,6 +234,9 @@ pub struct StandbyDuty {
     /// Time at which the volumes have left this node, if they are to return to their directories on it.
     #[serde(default)]
     pub left_at: Option<Time>,
+    /// A standby that has ended on this node, and whose copy no one needs. Only the differences to it must travel.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub continues: Option<MoveId>,
     /// Set if mounted volumes get a journal. The journals of one group share a connection, which keeps the order of their changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub journal_group: Option<String>,

@@ -25,8 +25,8 @@ pub struct VolumeCall {
 /// A request of a primary to its standby, of a node that makes a backup, or of one that removes volumes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VolumeRequest {
-    /// Renew the lease.
-    Heartbeat,
+    /// Grant the last lease of a daemon that stops, which is longer.
+    Farewell,
     /// Renew the leases of these standbys, instead of that of the call.
     Heartbeats(Vec<MoveId>),
     /// Sent in place of heartbeats by a daemon that stops, and needs no more lease.
@@ -69,7 +69,7 @@ pub enum VolumeRequest {
 /// Response to a call.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VolumeAnswer {
-    /// Response to a heartbeat.
+    /// Response to [`VolumeRequest::Farewell`].
     Lease(LeaseAnswer),
     /// Response to [`VolumeRequest::Heartbeats`]. It lacks the standbys that the node does not keep for the caller.
     Leases(BTreeMap<MoveId, LeaseAnswer>),

@@ -5,6 +5,7 @@
 
 mod directory;
 mod ends;
+pub(crate) mod former;
 mod handover;
 mod journal;
 mod late;
@@ -66,6 +67,7 @@ pub fn orders(store: &Store) -> BTreeMap<NodeId, StandbyOrders> {
             let left_at = if is_primary || standby.is_manual { None } else { directory::left_at(store, standby) };
             let service = users.first().map(|user| &user.service.spec.name).or(policy.services.first());
             let (standby, service, times) = (for_nodes(standby), service.cloned().unwrap_or_default(), policy.settings.times);
+            let former = former::of_set(store, set, standby.primary).filter(|(_, keeper)| *keeper == node);
             let journal_group = journal::group(store, &users, &policy, &standby);
             all.entry(node).or_default().duties.push(StandbyDuty {
                 standby,
@@ -74,6 +76,7 @@ pub fn orders(store: &Store) -> BTreeMap<NodeId, StandbyOrders> {
                 addr,
                 times,
                 left_at,
+                continues: former.map(|(id, _)| id),
                 journal_group,
             });
         }
@@ -308,6 +311,7 @@ fn choose(store: &Store, set: &VolumeSet, source: &Source<'_>) -> Option<NodeId>
             && !names.iter().any(|name| volume::has_unrelated_files(store, node, name))
     };
     let of_stack = journal::nodes_of_stack(store, set, source.node);
+    let former = former::of_set(store, set, primary).map(|(_, node)| node);
     let rank = |node: &&Arc<Node>| {
         let own = service.map(|service| store.live_on(service.id, node.id));
         let load = (own, copies.get(&node.id).copied().unwrap_or(0), store.load(node.id).tasks);
@@ -322,7 +326,7 @@ fn choose(store: &Store, set: &VolumeSet, source: &Source<'_>) -> Option<NodeId>
             directory::is_slow(node, &names),
             !of_stack.contains(&node.id),
             keeps_backups(&ties, node),
-            load,
+            (former != Some(node.id), load),
             node.id,
         )
     };

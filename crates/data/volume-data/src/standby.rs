@@ -233,7 +233,7 @@ impl Standbys {
         }
         // A later version means that this host has lost its state, and with it its promise.
         let promised = if duty.standby.version > 1 { duty.standby.version } else { 0 };
-        let stored = StoredDuty { duty, promised, journal: None };
+        let stored = StoredDuty { duty, promised, journal: None, farewell: None };
         stored.write(&self.around.engine.volumes)?;
         self.begin(stored);
         Ok(())
@@ -321,7 +321,14 @@ impl Standbys {
                 let answer = |id: MoveId| Some((id, self.keeper(id, caller)?.heartbeat()));
                 Ok(VolumeAnswer::Leases(ids.into_iter().filter_map(answer).collect()))
             }
-            request => self.ordered(call.id, caller)?.answer(request).await,
+            request => {
+                let keeper = self.ordered(call.id, caller)?;
+                if matches!(request, VolumeRequest::List { .. }) && keeper.continues().is_some_and(|id| self.role(id).is_some())
+                {
+                    return Err(EngineError::new(Code::Unavailable, "the former standby has not ended yet"));
+                }
+                keeper.answer(request).await
+            }
         }
     }
 

@@ -12,7 +12,7 @@ mod journal;
 use std::time::Duration;
 
 use skep_plan::standby::{PrimaryState, StandbyFacts, StandbyVerdict, enter, for_nodes, judge_standby, set_manual};
-use skep_task::lease::{HEARTBEAT, JournalHealth, PrimaryLease, StandbyLease};
+use skep_task::lease::{FAREWELL, HEARTBEAT, JournalHealth, LEASE, PrimaryLease, StandbyLease};
 use skep_types::standby::{CopyAge, LeaseAnswer, Standby, StandbyReport, StandbyStep, StepRequest};
 use skep_types::{MoveId, NodeId, Time};
 
@@ -57,6 +57,8 @@ enum Message {
         sent: Duration,
         answer: LeaseAnswer,
     },
+    /// The request for a last lease and its grant, with the time of the request.
+    Farewell(MoveId, Duration),
     Release(MoveId),
     Released(MoveId, Duration),
     /// The files, and the real time at which they were read.
@@ -93,6 +95,8 @@ struct Host {
     has_daemon: bool,
     /// On disk: the last order and the promise.
     stored: Option<(Standby, u64)>,
+    /// On disk: the time at which it has granted a last lease.
+    farewell: Option<Duration>,
     /// On disk: the copy, and the real time of its files.
     copy: Option<(Duration, Duration)>,
     /// On disk: the volume.
@@ -134,6 +138,11 @@ impl Host {
             true => Role::Primary(PrimaryLease::new(record.step, record.version, *promised, clock)),
             false => Role::Standby(StandbyLease::new(record.step, record.version, clock)),
         });
+        match (&mut self.role, self.farewell) {
+            (Some(Role::Primary(lease)), _) if self.promised_journal.is_some() => lease.inherit_farewell(),
+            (Some(Role::Standby(lease)), Some(granted)) => lease.inherit_farewell(granted),
+            _ => {}
+        }
     }
 
     fn is_stopping(&self) -> bool {
@@ -223,6 +232,7 @@ impl Model {
             role: None,
             has_daemon: true,
             stored: None,
+            farewell: None,
             copy: None,
             written: zero,
             synced: zero,
@@ -281,6 +291,10 @@ impl Model {
                 host.written = self.journals.map_or(host.written, |_last| host.synced);
             }
             10 => host.server.end(),
+            11 if matches!(host.role, Some(Role::Primary(_))) && host.promised_journal.is_some() => {
+                let request = host.id().map(|id| Message::Farewell(id, host.clock(now)));
+                request.into_iter().for_each(|request| self.send(index, 1 - index, request));
+            }
             6 => (host.has_daemon, host.role) = (false, None),
             7 if host.has_power => host.start_daemon(index, now),
             8 => host.stalled = now + Duration::from_millis(self.rng.range(0..12_000)),
@@ -373,7 +387,20 @@ impl Model {
                 Message::Report(host.report(now))
             }
             (Message::Heartbeat { id, sent }, Some(Role::Standby(lease))) if own == Some(id) => {
-                Message::Answer { id, sent, answer: lease.heartbeat(clock) }
+                Message::Answer { id, sent, answer: lease.heartbeat(LEASE, clock) }
+            }
+            (Message::Farewell(id, sent), Some(Role::Standby(lease))) if own == Some(id) => {
+                host.farewell = Some(clock);
+                let LeaseAnswer::Granted = lease.heartbeat(FAREWELL, clock) else { return };
+                Message::Farewell(id, sent)
+            }
+            (Message::Farewell(id, sent), Some(Role::Primary(lease))) if own == Some(id) => {
+                lease.farewell(sent);
+                if let (Some(Some(known)), Some(until)) = (&mut host.container, lease.limit()) {
+                    *known = until.max(*known);
+                }
+                (host.has_daemon, host.role) = (false, None);
+                return;
             }
             (Message::Release(id), Some(Role::Standby(lease))) if own == Some(id) => {
                 Message::Released(id, lease.release(clock))

@@ -5,13 +5,13 @@ pub mod duty;
 mod replaced;
 
 use std::collections::BTreeMap;
-use std::io;
+use std::fs::File;
+use std::io::{self, Write};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use skep_host_api::shim::{Response, SOCKET_FILE, ShimRequest};
-use skep_task::lease::LEASE;
+use skep_host_api::shim::{LEASE_FILE, Response, SOCKET_FILE, ShimRequest, lease_content};
 use skep_types::MoveId;
 use skep_types::container::TASK_LABEL;
 use skep_types::stamp::VolumeClaim;
@@ -26,7 +26,7 @@ use crate::shim_client::ShimConnection;
 /// Time for a shim to answer. It may be waiting for its processes to freeze.
 const ANSWER: Duration = Duration::from_secs(3);
 /// Time for which a start waits for a lease. After a reboot, the standby or the managers answer within a few seconds.
-const START_WAIT: Duration = LEASE.saturating_mul(2);
+const START_WAIT: Duration = Duration::from_secs(10);
 /// Time that must remain of a lease for a start, and the interval at which a start checks that.
 const START_MARGIN: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(100);
@@ -129,6 +129,38 @@ impl Engine {
     /// # Errors
     /// 500 if a shim does not answer.
     pub async fn renew_leases(&self, volumes: &[String]) -> Result<()> {
+        self.send_leases(self.writers(volumes)).await
+    }
+
+    /// Like [`renew_leases`](Self::renew_leases) for containers that know that they need one. Only the shims of frozen ones are woken.
+    ///
+    /// # Errors
+    /// 500 if a shim does not answer.
+    pub async fn extend_leases(&self, volumes: &[String]) -> Result<()> {
+        let write = |container: &Container| {
+            let content = lease_content(self.leases.of(container)?);
+            File::options()
+                .write(true)
+                .open(container.bundle.join(LEASE_FILE))
+                .and_then(|mut file| file.write_all(&content))
+                .ok()
+        };
+        self.send_leases(self.writers(volumes).into_iter().filter(|container| write(container).is_none()).collect()).await
+    }
+
+    /// Lets the containers that use one of these volumes get their stop signal at a time, unless they get another lease before.
+    ///
+    /// # Errors
+    /// 500 if a shim does not answer.
+    pub async fn stop_later(&self, volumes: &[String], at: Duration) -> Result<()> {
+        for container in self.writers(volumes) {
+            let told = tell(&container, ShimRequest::KillAt { signal: container.stop_signal(), at }).await;
+            told.map_err(|e| internal(&format!("plan the stop of container {}", container.info().name), e))?;
+        }
+        Ok(())
+    }
+
+    async fn send_leases(&self, containers: Vec<Arc<Container>>) -> Result<()> {
         let renew = async |container: Arc<Container>| {
             let request = ShimRequest::Lease { until: self.leases.of(&container), is_paused: container.is_paused() };
             let needs_lease = matches!(request, ShimRequest::Lease { until: Some(_), .. });
@@ -139,7 +171,7 @@ impl Engine {
                 _ => Ok(()),
             }
         };
-        join_all(self.writers(volumes).into_iter().map(renew)).await.into_iter().collect()
+        join_all(containers.into_iter().map(renew)).await.into_iter().collect()
     }
 
     /// Ends the freeze for a copy that these volumes' containers may still be in. Those without a lease stay frozen.

@@ -14,6 +14,9 @@ use skep_types::volume::Filesystem;
 
 /// Version of the protocol. Shims of all releases have this one. A shim runs until its container ends, so it can outlive many upgrades.
 pub const PROTOCOL: u32 = 1;
+/// File name of the lease in the bundle, which saves a request for each extension. A shim creates it for [`ShimRequest::Lease`], reads it
+/// when that lease ends, and removes it before it freezes the container. Its content is [`lease_content`].
+pub const LEASE_FILE: &str = "lease";
 /// File name of [`ShimConfig`] in the bundle.
 pub const CONFIG_FILE: &str = "shim.json";
 /// File name of the shim's socket in the bundle.
@@ -363,6 +366,19 @@ pub enum ShimRequest {
         /// Time at which the shim resumes the container at the latest. `None` resumes it now.
         until: Option<Duration>,
     },
+    /// Send a signal to the container later, unless a [`Lease`](Self::Lease) arrives before.
+    KillAt {
+        /// Signal number.
+        signal: i32,
+        /// The time; see [`crate::runtime::Runtime::uptime`].
+        at: Duration,
+    },
+}
+
+/// Returns the content of [`LEASE_FILE`]: the end of the lease in nanoseconds, twice. A read during a write then does not count.
+#[must_use]
+pub fn lease_content(until: Duration) -> Vec<u8> {
+    (until.as_nanos() as u64).to_le_bytes().repeat(2)
 }
 
 /// Why a container or an exec could not be started. Determines the exit code and the HTTP status.

@@ -5,20 +5,21 @@
 //! ```text
 //!  primary                          standby                     managers
 //!     ├── heartbeat ──────────────────►│
-//!     │◄── granted: run for 5 s ───────┤
+//!     │◄── granted: run for 4 s ───────┤
 //!     ✕                                │◄── take over ─────────────┤ the primary is down
-//!  frozen after 5 s                    ├── 6 s after the last ────►│ only if the version is still the same
+//!  frozen after 4 s                    ├── when the last has ended ►│ only if the version is still the same
 //! ```
 //!
 //! A primary without an answer requests that the managers mark the standby as outdated, and then runs without a lease. Each request
 //! names a version of the standby's record, so only one of two contradicting requests succeeds.
 //!
-//! A daemon that stops gives up its lease, and sends a copy of the frozen files. That copy contains every write until the next grant.
+//! A daemon that stops gets a [last lease](FAREWELL) if its volumes have a journal. Otherwise it gives up its lease, and sends a copy of the
+//! frozen files. That copy contains every write until the next grant.
 //!
 //! The same steps guard a journal: sync calls wait for the standby exactly while the containers need a lease. So none returns alone before
 //! the managers have stored that the standby is outdated.
 //!
-//! Times are readings of a clock of the own host that never jumps. The clocks of the two hosts may differ in speed by up to 20 %.
+//! Times are readings of a clock of the own host that never jumps. The clocks of the two hosts may differ in speed by up to 5 %.
 
 use std::time::Duration;
 
@@ -27,13 +28,22 @@ use skep_types::standby::{LeaseAnswer, StandbyStep, StepRequest};
 /// Interval between heartbeats.
 pub const HEARTBEAT: Duration = Duration::from_millis(500);
 /// Time for which a primary may run after it has sent a heartbeat that was granted.
-pub const LEASE: Duration = Duration::from_secs(5);
-/// Time that a standby waits after its last grant. The additional second covers different clocks, and the freezing itself.
-const WAIT: Duration = Duration::from_secs(6);
-/// Time without a grant after which a primary gives up its standby. The managers then have three seconds to confirm that.
+pub const LEASE: Duration = Duration::from_secs(4);
+/// The same for a primary of version 0.3.0.
+pub const FORMER_LEASE: Duration = Duration::from_secs(5);
+/// The lease of a daemon that stops. Its containers get their stop signal after half of it, unless the next daemon has started.
+pub const FAREWELL: Duration = Duration::from_secs(20);
+/// Time for a shim to freeze its container.
+const FREEZING: Duration = Duration::from_millis(500);
+/// Time without a grant after which a primary gives up its standby. The managers then have two seconds to confirm that.
 const SILENCE: Duration = Duration::from_secs(2);
 /// Max time for which a standby waits for the last changes of a primary that still sends heartbeats. The task does not run meanwhile.
 const LAST_COPY: Duration = Duration::from_secs(30);
+
+/// Returns the time after which a lease has ended on any clock, and its containers are frozen.
+fn wait_for(lease: Duration) -> Duration {
+    lease + lease / 20 + FREEZING
+}
 
 /// The state of a primary's journal. A standby that needs none counts as working.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -99,7 +109,7 @@ impl PrimaryLease {
             until: Duration::ZERO,
             granted: None,
             started: now,
-            inherited: now + LEASE,
+            inherited: now + FORMER_LEASE,
             is_closed: false,
             journal: JournalHealth::Unconfirmed,
             refused: None,
@@ -109,6 +119,16 @@ impl PrimaryLease {
             is_released: false,
             has_given_up: false,
         }
+    }
+
+    /// Notes that the previous daemon may have got a [`FAREWELL`].
+    pub fn inherit_farewell(&mut self) {
+        self.inherited = self.started + FAREWELL;
+    }
+
+    /// Notes that the standby has granted a [`FAREWELL`] that was requested at `sent`.
+    pub fn farewell(&mut self, sent: Duration) {
+        self.until = self.until.max(sent + FAREWELL);
     }
 
     /// Takes over the state of the managers, unless it is older than the known one.
@@ -196,7 +216,7 @@ impl PrimaryLease {
     /// containers continue.
     #[must_use]
     pub fn may_resume(&self, now: Duration) -> bool {
-        self.granted.is_some() || self.limit().is_none() || now >= self.started + LEASE
+        self.granted.is_some() || self.limit().is_none() || now >= self.started + FORMER_LEASE
     }
 
     /// Notes that the standby has confirmed a copy.
@@ -273,6 +293,8 @@ pub struct StandbyLease {
     version: u64,
     /// Time of the last grant. After a restart, the previous daemon may have granted one just before.
     granted: Duration,
+    /// Time at which all granted leases have ended.
+    expires: Duration,
     /// The last grant is one of this daemon.
     has_granted: bool,
     /// Time of the last heartbeat.
@@ -291,6 +313,7 @@ impl StandbyLease {
             step,
             version,
             granted: now,
+            expires: now + wait_for(FORMER_LEASE),
             has_granted: false,
             heard: None,
             has_last_copy: false,
@@ -334,15 +357,21 @@ impl StandbyLease {
         self.since_heartbeat(now).is_some_and(|time| time < 2 * HEARTBEAT)
     }
 
-    /// Answers a heartbeat.
-    pub fn heartbeat(&mut self, now: Duration) -> LeaseAnswer {
+    /// Notes that the previous daemon may have granted a [`FAREWELL`] at this time.
+    pub fn inherit_farewell(&mut self, granted: Duration) {
+        // A later time is from before a reboot.
+        self.expires = self.expires.max(granted.min(self.granted) + wait_for(FAREWELL));
+    }
+
+    /// Answers a heartbeat for a lease of this length. The time of a [`FAREWELL`] must be on disk before the answer is sent.
+    pub fn heartbeat(&mut self, lease: Duration, now: Duration) -> LeaseAnswer {
         self.heard = Some(now);
         if matches!(self.step, StandbyStep::TakingOver | StandbyStep::Installing) {
             return LeaseAnswer::Refused(self.version);
         }
         // Each grant has another time, because that identifies it.
         (self.granted, self.has_last_copy) = (now.max(self.granted + Duration::from_nanos(1)), false);
-        self.has_granted = true;
+        (self.has_granted, self.expires) = (true, self.expires.max(now + wait_for(lease)));
         LeaseAnswer::Granted
     }
 
@@ -366,7 +395,7 @@ impl StandbyLease {
             return Duration::ZERO;
         }
         // A primary that is silent may still have used all of its lease.
-        let frozen = if self.is_bound { now.saturating_sub(self.granted + WAIT) } else { Duration::ZERO };
+        let frozen = if self.is_bound { now.saturating_sub(self.expires) } else { Duration::ZERO };
         age.saturating_sub(frozen).max(HEARTBEAT)
     }
 
@@ -379,8 +408,8 @@ impl StandbyLease {
             StandbyStep::TakingOver if self.has_last_copy => Some(StepRequest::TakeOver),
             StandbyStep::TakingOver => {
                 let is_silent = self.heard.is_none_or(|heard| now.saturating_sub(heard) >= SILENCE);
-                let wait = if is_silent { WAIT } else { WAIT + LAST_COPY };
-                (now >= self.granted + wait).then_some(StepRequest::TakeOver)
+                let wait = if is_silent { Duration::ZERO } else { LAST_COPY };
+                (now >= self.expires + wait).then_some(StepRequest::TakeOver)
             }
             _ => None,
         }
@@ -404,7 +433,7 @@ mod tests {
         assert_eq!(primary.next_promise(true, at(2)), None);
         assert_eq!((primary.next_promise(false, at(2)), primary.request(true, at(2))), (Some(1), None));
         primary.promise(1);
-        assert_eq!(primary.limit(), Some(at(6)), "the lease counts from the heartbeat");
+        assert_eq!(primary.limit(), Some(at(5)), "the lease counts from the heartbeat");
         assert_eq!(primary.request(true, at(2)), None, "the journal may lack changes from before the promise");
         primary.note_journal(JournalHealth::Fails);
         assert_eq!(primary.request(true, at(2)), Some(StepRequest::MarkOutdated));
@@ -423,9 +452,9 @@ mod tests {
         let mut primary = PrimaryLease::new(StandbyStep::Current, 2, 1, at(0));
         primary.answer(LeaseAnswer::Granted, at(1), at(1));
         primary.follow(StandbyStep::TakingOver, 3);
-        primary.answer(LeaseAnswer::Refused(3), at(5), at(5));
-        assert_eq!((primary.request(true, at(5)), primary.last_copy(at(5))), (None, None));
-        let last = primary.last_copy(at(6)).expect("the lease has ended");
+        primary.answer(LeaseAnswer::Refused(3), at(4), at(4));
+        assert_eq!((primary.request(true, at(4)), primary.last_copy(at(4))), (None, None));
+        let last = primary.last_copy(at(5)).expect("the lease has ended");
         assert_eq!((last.refused, primary.has_stayed_frozen(last)), (Some(3), true));
         assert_eq!(primary.request(true, at(10)), Some(StepRequest::MarkOutdated), "the standby is silent");
         primary.answer(LeaseAnswer::Granted, at(11), at(11));
@@ -436,10 +465,10 @@ mod tests {
     fn copy_of_a_stopped_daemon_is_complete_until_the_next_grant() {
         let (mut primary, mut standby) =
             (PrimaryLease::new(StandbyStep::Current, 2, 1, at(0)), StandbyLease::new(StandbyStep::Current, 2, at(0)));
-        primary.answer(standby.heartbeat(at(10)), at(10), at(10));
+        primary.answer(standby.heartbeat(LEASE, at(10)), at(10), at(10));
         primary.release();
         assert_eq!((primary.limit(), primary.request(true, at(20))), (Some(Duration::ZERO), None));
-        assert_eq!(primary.last_copy(at(10)).map(|last| last.until), Some(at(15)));
+        assert_eq!(primary.last_copy(at(10)).map(|last| last.until), Some(at(14)));
         let is_complete = |standby: &StandbyLease| standby.missing(Duration::from_secs(1), at(12)).is_zero();
         let released = Some(standby.release(at(11)));
         standby.copied(None, released);
@@ -449,7 +478,7 @@ mod tests {
             is_complete(&standby)
         };
         assert!(follow(StandbyStep::TakingOver, 3) && !follow(StandbyStep::TakingOver, 4) && !follow(StandbyStep::Outdated, 3));
-        standby.heartbeat(at(12));
+        standby.heartbeat(LEASE, at(12));
         standby.copied(None, released);
         assert!(!is_complete(&standby), "the next daemon has resumed the containers");
         primary.give_up();
@@ -459,16 +488,29 @@ mod tests {
     #[test]
     fn standby_waits_for_the_last_copy_only_while_the_primary_lives() {
         let mut standby = StandbyLease::new(StandbyStep::Current, 2, at(0));
-        assert_eq!(standby.heartbeat(at(1)), LeaseAnswer::Granted);
+        assert_eq!(standby.heartbeat(LEASE, at(1)), LeaseAnswer::Granted);
         standby.follow(StandbyStep::TakingOver, 3);
-        assert_eq!((standby.request(true, at(6)), standby.request(true, at(7))), (None, Some(StepRequest::TakeOver)));
-        assert_eq!(standby.missing(Duration::from_secs(40), at(9)), Duration::from_secs(38), "it includes the lease");
-        assert_eq!(standby.heartbeat(at(7)), LeaseAnswer::Refused(3));
+        assert_eq!((standby.request(true, at(5)), standby.request(true, at(6))), (None, Some(StepRequest::TakeOver)));
+        assert_eq!(standby.missing(Duration::from_secs(40), at(9)), Duration::from_millis(36_750), "it includes the lease");
+        assert_eq!(standby.heartbeat(LEASE, at(7)), LeaseAnswer::Refused(3));
         standby.copied(Some(2), None);
         assert_eq!(standby.request(true, at(7)), None);
         standby.copied(Some(3), None);
         assert_eq!(standby.request(true, at(7)), Some(StepRequest::TakeOver));
         assert_eq!(standby.missing(Duration::from_secs(1), at(7)), Duration::ZERO);
         assert_eq!(standby.request(false, at(7)), Some(StepRequest::MarkOutdated));
+    }
+
+    #[test]
+    fn last_lease_outlasts_later_heartbeats_and_a_restart_of_the_standby() {
+        let mut running = StandbyLease::new(StandbyStep::Current, 2, at(0));
+        running.heartbeat(FAREWELL, at(1));
+        running.heartbeat(LEASE, at(2));
+        let mut restarted = StandbyLease::new(StandbyStep::Current, 2, at(3));
+        restarted.inherit_farewell(at(1));
+        for mut standby in [running, restarted] {
+            standby.follow(StandbyStep::TakingOver, 3);
+            assert_eq!((standby.request(true, at(22)), standby.request(true, at(23))), (None, Some(StepRequest::TakeOver)));
+        }
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use skep_engine::error::{Result, conflict, internal};
 use skep_journal::JournalCopy;
-use skep_task::lease::StandbyLease;
+use skep_task::lease::{FAREWELL, FORMER_LEASE, LEASE, StandbyLease};
 use skep_types::container::TASK_LABEL;
 use skep_types::moving::{ImageOrder, OrderState};
 use skep_types::standby::{CopyAge, LeaseAnswer, StandbyDuty, StandbyReport, StandbyStep, StepRequest};
@@ -69,6 +69,8 @@ pub(super) struct Keeper {
     volumes: Vec<String>,
     /// Never locked while the disk works, because heartbeats need it.
     state: Mutex<State>,
+    /// Held while the state is written to disk.
+    writing: Mutex<()>,
     copies: Mutex<VolumeCopies>,
     journals: Journals,
     /// Changes when a pass that is being received must end. Its sender may have lost its power.
@@ -79,7 +81,8 @@ impl Keeper {
     pub(super) fn start(around: Arc<Surroundings>, stored: StoredDuty) -> Arc<Self> {
         let standby = stored.duty.standby.clone();
         let dir = around.engine.volumes.standby_dir(standby.id);
-        let lease = StandbyLease::new(standby.step, standby.version, around.engine.uptime());
+        let mut lease = StandbyLease::new(standby.step, standby.version, around.engine.uptime());
+        stored.farewell.into_iter().for_each(|granted| lease.inherit_farewell(granted));
         let copies = VolumeCopies::open(dir, &standby.volumes);
         let (time, installation, journals) = (copies.time(), Installation::Waiting, copies.journals());
         let state = Mutex::new(State {
@@ -99,11 +102,16 @@ impl Keeper {
         });
         let (copies, turn) = (Mutex::new(copies), watch::Sender::new(()));
         let (id, primary, volumes) = (standby.id, standby.primary, standby.volumes);
-        let keeper = Arc::new(Self { around, id, primary, volumes, state, copies, journals, turn });
+        let keeper = Arc::new(Self { around, id, primary, volumes, state, writing: Mutex::default(), copies, journals, turn });
         let resuming = Arc::clone(&keeper);
         // An error shows again in the next commit.
         tokio::spawn(async move { resuming.run(|_, copies| Ok(copies.apply())).await });
         keeper
+    }
+
+    /// Returns the standby with whose copy this one begins.
+    pub(super) fn continues(&self) -> Option<MoveId> {
+        lock(&self.state).stored.duty.continues
     }
 
     /// Returns a journal that the primary may write.
@@ -136,7 +144,9 @@ impl Keeper {
     pub(super) fn follow(self: &Arc<Self>, duty: StandbyDuty) {
         let (step, version) = (duty.standby.step, duty.standby.version);
         if version > lock(&self.state).stored.duty.standby.version {
-            let stored = StoredDuty { duty, promised: 0, journal: None };
+            let _writing = lock(&self.writing);
+            let farewell = lock(&self.state).stored.farewell.filter(|granted| self.now() < *granted + 2 * FAREWELL);
+            let stored = StoredDuty { duty, promised: 0, journal: None, farewell };
             let written = stored.write(&self.around.engine.volumes);
             let mut state = lock(&self.state);
             state.error = written.as_ref().err().map(|error| error.message.clone());
@@ -293,14 +303,31 @@ impl Keeper {
 
     /// Grants or refuses the lease.
     pub(super) fn heartbeat(&self) -> LeaseAnswer {
-        lock(&self.state).lease.heartbeat(self.now())
+        let mut state = lock(&self.state);
+        // No primary of 0.3.0 gets a journal.
+        let lease = if state.stored.duty.journal_group.is_some() { LEASE } else { FORMER_LEASE };
+        state.lease.heartbeat(lease, self.now())
+    }
+
+    /// Grants or refuses the last lease of a daemon. Blocks.
+    fn farewell(&self) -> Result<LeaseAnswer> {
+        let _writing = lock(&self.writing);
+        let now = self.now();
+        let (answer, stored) = {
+            let mut state = lock(&self.state);
+            state.stored.farewell = Some(now);
+            (state.lease.heartbeat(FAREWELL, now), (!state.has_ended).then(|| state.stored.clone()))
+        };
+        stored.map_or(Ok(()), |stored| stored.write(&self.around.engine.volumes)).map(|()| answer)
     }
 
     /// Answers a call of the primary.
     pub(super) async fn answer(self: &Arc<Self>, request: VolumeRequest) -> Result<VolumeAnswer> {
         match request {
-            // Only primaries of 0.3.0 send this.
-            VolumeRequest::Heartbeat => Ok(VolumeAnswer::Lease(self.heartbeat())),
+            VolumeRequest::Farewell => {
+                let keeper = Arc::clone(self);
+                blocking(move || keeper.farewell()).await.map(VolumeAnswer::Lease)
+            }
             VolumeRequest::Release => Ok(VolumeAnswer::Released(lock(&self.state).lease.release(self.now()))),
             VolumeRequest::Heartbeats(_) | VolumeRequest::Storage(_) | VolumeRequest::Needed => {
                 Err(conflict("the call is not one for a single standby"))
@@ -309,6 +336,9 @@ impl Keeper {
                 self.accept_changes()?;
                 let list = move |keeper: &Self, copies: &mut VolumeCopies| {
                     keeper.accept_changes()?;
+                    let kept = |name: &String| keeper.around.engine.volumes.kept_copy(keeper.continues()?, name);
+                    let former = keeper.volumes.iter().map(kept).collect::<Option<_>>().unwrap_or_default();
+                    copies.adopt(former).map_err(|e| keeper.failure("use the copy of the former standby", e))?;
                     let piece = copies.list(&volume, block, offset);
                     piece.map_err(|e| keeper.failure(&format!("read the copy of volume {volume}"), e))
                 };

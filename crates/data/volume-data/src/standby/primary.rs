@@ -9,19 +9,19 @@ use std::time::Duration;
 use skep_engine::error::{Code, EngineError, Result};
 use skep_engine::volumes::MountDuty;
 use skep_engine_api::VolumeLink;
-use skep_task::lease::{HEARTBEAT, JournalHealth, LEASE, PrimaryLease};
+use skep_task::lease::{FAREWELL, HEARTBEAT, JournalHealth, LEASE, PrimaryLease};
 use skep_types::MoveId;
 use skep_types::journal::{JournalMark, PeriodicCause, SyncRule};
 use skep_types::standby::{LeaseAnswer, StandbyDuty, StandbyReport, StandbyStep};
 use skep_types::sync::lock;
+use skep_types::volume_call::{VolumeAnswer, VolumeCall, VolumeRequest};
 use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 
 use super::{Peer, StoredDuty, Surroundings};
 
-/// The shims get a newer lease when less than this is left of theirs, which is every two seconds. It covers the three seconds of silence
-/// after which a node counts as down.
-const RENEWAL: Duration = Duration::from_millis(3250);
+/// Time for a standby to grant the last lease.
+const ANSWER: Duration = Duration::from_secs(2);
 /// Interval at which the start and the end of a daemon check the lease. Containers may be frozen meanwhile.
 const POLL: Duration = Duration::from_millis(20);
 
@@ -255,8 +255,6 @@ impl Primary {
         let engine = &self.around.engine;
         // Whether all containers need a lease, as far as they know.
         let mut known = None;
-        // The end of the lease that they have.
-        let mut told = Duration::ZERO;
         loop {
             self.vacate().await;
             engine.volumes.mounts.refresh().await;
@@ -270,9 +268,12 @@ impl Primary {
                 known = None;
                 engine.leases.wait_for_starts().await;
             }
-            if known.is_none() || (is_bound && told < self.now() + RENEWAL) {
-                let renewed = engine.renew_leases(&self.volumes).await;
-                told = limit.filter(|_limit| renewed.is_ok()).unwrap_or_default();
+            if known.is_none() || is_bound {
+                let renewed = if known.is_none() {
+                    engine.renew_leases(&self.volumes).await
+                } else {
+                    engine.extend_leases(&self.volumes).await
+                };
                 known = renewed.is_ok().then_some(is_bound).or(known);
                 result = result.and(renewed);
             }
@@ -318,7 +319,15 @@ impl Primary {
     /// Prepares the end of the daemon. The leader may end the standby meanwhile, after which no copy is sent and no request is answered.
     pub(super) async fn stop(&self, limit: Duration, has_containers: bool) {
         if has_containers && self.is_synchronous() {
-            // The journal continues without a daemon, and the containers run until their lease ends.
+            // The journal continues without a daemon.
+            let asked = tokio::time::timeout(ANSWER, self.ask_for_farewell()).await;
+            if !matches!(asked, Ok(Ok(()))) {
+                tracing::warn!(
+                    volumes = self.volumes.join(", "),
+                    ?asked,
+                    "standbys: no last lease; the containers freeze until the next daemon starts"
+                );
+            }
             return;
         }
         let hand_over = async {
@@ -331,6 +340,18 @@ impl Primary {
             () = hand_over => {}
             _ = is_finished.wait_for(|is_finished| *is_finished) => {}
         }
+    }
+
+    /// Lets the containers run while the daemon restarts. If it does not, they stop properly before the standby takes over.
+    async fn ask_for_farewell(&self) -> Result<()> {
+        let (engine, sent) = (&self.around.engine, self.now());
+        let answer = self.link()?.call(VolumeCall { id: self.id, request: VolumeRequest::Farewell }).await?;
+        if answer != VolumeAnswer::Lease(LeaseAnswer::Granted) {
+            return Err(EngineError::new(Code::Unavailable, "the standby takes over"));
+        }
+        self.change(|state| state.lease.farewell(sent));
+        engine.extend_leases(&self.volumes).await?;
+        engine.stop_later(&self.volumes, sent + FAREWELL / 2).await
     }
 
     /// Freezes the containers until the next daemon gets a lease, and sends their last changes within `limit`. Returns true if a takeover

@@ -217,7 +217,7 @@ fn contact(world: &World, all: &mut AllDisks, host: usize, id: MoveId) -> Option
     let keeper = other.memory.standbys.keepers.get_mut(&id)?;
     let released = primary.lease.is_released().then(|| keeper.lease.release(clock));
     if released.is_none() {
-        primary.lease.answer(keeper.lease.heartbeat(clock), clock, clock);
+        primary.lease.answer(keeper.lease.heartbeat(LEASE, clock), clock, clock);
     }
     let last = primary.lease.last_copy(clock);
     let is_due = now >= primary.next_copy || last.is_some() || primary.lease.needs_copy(clock);

@@ -37,6 +37,10 @@ fn own_signal(text: &str) -> i32 {
 }
 
 impl Container {
+    pub(crate) fn stop_signal(&self) -> i32 {
+        own_signal(&self.info().config.stop_signal)
+    }
+
     /// Returns how to end the container: with its own stop signal and timeout, unless others are given. `default` applies to a
     /// container without a timeout. A negative timeout waits without limit.
     pub(super) fn ending(&self, timeout: Option<i64>, signal: Option<&str>, default: &AtomicI64) -> Result<Ending> {

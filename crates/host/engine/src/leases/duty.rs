@@ -28,6 +28,9 @@ pub struct StoredDuty {
     /// For a primary: the journal for which sync calls wait since that promise.
     #[serde(default)]
     pub journal: Option<JournalMark>,
+    /// For a standby: the time at which it has granted a [`skep_task::lease::FAREWELL`].
+    #[serde(default)]
+    pub farewell: Option<Duration>,
 }
 
 impl StoredDuty {
@@ -57,7 +60,11 @@ impl StoredDuty {
     /// Returns the state of a primary that has just started.
     #[must_use]
     pub fn primary_lease(&self, now: Duration) -> PrimaryLease {
-        PrimaryLease::new(self.duty.standby.step, self.duty.standby.version, self.promised, now)
+        let mut lease = PrimaryLease::new(self.duty.standby.step, self.duty.standby.version, self.promised, now);
+        if self.journal.is_some() {
+            lease.inherit_farewell();
+        }
+        lease
     }
 }
 

@@ -83,7 +83,7 @@ impl ShimServer {
         let log = config.log.clone().map(ContainerLog::open);
         let namespaces = config.spec["linux"]["namespaces"].as_array().map(Vec::as_slice).unwrap_or_default();
         let shares_pids = !namespaces.iter().any(|ns| ns["type"] == "pid" && ns["path"].is_null());
-        let fence = Fence::new(config.spec["linux"]["cgroupsPath"].as_str().unwrap_or_default());
+        let fence = Fence::new(config.spec["linux"]["cgroupsPath"].as_str().unwrap_or_default(), bundle);
         Self {
             bundle: bundle.to_owned(),
             config,
@@ -132,6 +132,10 @@ impl ShimServer {
             }
             if self.started {
                 self.fence.enforce();
+            }
+            if let Some(signal) = self.fence.take_signal() {
+                // Fails if it has just ended.
+                let _ = self.signal(signal);
             }
             self.syncs.serve(&self.config.synced_mounts);
             self.move_output();
@@ -304,6 +308,10 @@ impl ShimServer {
             ShimRequest::Kill { signal } => done(self.signal(signal)),
             ShimRequest::Lease { until, is_paused } => {
                 self.fence.renew(until, is_paused);
+                Some(Response::Done)
+            }
+            ShimRequest::KillAt { signal, at } => {
+                self.fence.signal_at(signal, at);
                 Some(Response::Done)
             }
             ShimRequest::Freeze { until: Some(until) } => done(self.fence.hold(until)),

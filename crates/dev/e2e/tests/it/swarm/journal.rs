@@ -326,3 +326,56 @@ fn task_gets_more_time_than_its_lease_to_stop_for_a_drain_and_a_return() {
         assert_eq!(bed.sh("manager", "skep service exec shop_app cat /d/stops").ok(), stops);
     }
 }
+
+#[test]
+fn task_saves_its_memory_only_if_its_stopped_daemon_does_not_return() {
+    needs!();
+    let Some(image) = images::busybox() else { return skip("needs the static busybox") };
+    let db = Writer(Testbed::swarm_with_defaults(3, 1));
+    db.load(images::archive(&image, "busybox:latest"));
+    let program = "trap 'sleep 1; echo saved > /a/dump; exit' USR1; n=0; while sleep 0.5; do echo $((n+=1)); done & wait";
+    let line = "service create -q --name db -l skep.volume.copies=2 --stop-signal USR1 --constraint node.role==worker --mount src=a,dst=/a \
+                busybox sh -c";
+    let _ = db.skep("manager", &line.split(' ').chain([program]).collect::<Vec<_>>()).ok();
+    let [first, second] = db.await_standby("current", &["a"]);
+    let pid = db.await_running("manager", "db", 1)[0].pid;
+    db.stop_daemon(first);
+    db.start_daemon(first);
+    // Longer than the time until the signal.
+    (0..2).for_each(|_| db.await_commits(first));
+    assert_eq!((db.await_running("manager", "db", 1)[0].pid, db.await_standby("current", &["a"])), (pid, [first, second]));
+    db.stop_daemon(first);
+    db.await_why(&format!("moved to its standby {second}"));
+    let container = wait("the next task", || {
+        let task = db.running("manager", "db").pop().filter(|task| task.node == db.node_id(second));
+        task.map(|task| task.container).ok_or_else(|| db.run("why db").out)
+    });
+    assert_eq!(db.docker(second, &["exec", &container, "cat", "/a/dump"]).ok(), "saved");
+}
+
+#[test]
+fn standby_after_a_move_continues_with_the_former_copy() {
+    use std::os::unix::fs::MetadataExt;
+
+    needs!();
+    let Some(db) = Writer::start("-l skep.volume.copies=2") else { return skip("needs the static busybox") };
+    let [first, second] = db.await_sync();
+    let _ = db.run("service exec db touch /a/still").ok();
+    let copies = db.host(second).data_root(&db.playground.place).join("volumes/.standby");
+    let inode = || {
+        let find = || fs::read_dir(&copies).ok()?.flatten().find_map(|dir| dir.path().join("files/a/still").metadata().ok());
+        wait("the copy of the file", || find().map(|file| (file.ino(), file.created().ok())).ok_or("missing".to_owned()))
+    };
+    let before = inode();
+    let _ = db.run("service update -d --constraint-rm node.role==worker db").ok();
+    db.await_commits(first);
+    let _ = db.run("volume move a manager").ok();
+    wait("the next standby", || {
+        let standby = db.standby();
+        that(standby["Primary"] == db.node_id("manager") && standby["Synchronous"] == json!(["a", "b"]), standby)
+    });
+    assert_eq!((db.standby()["Node"].clone(), inode()), (json!(db.node_id(second)), before));
+    let _ = db.run("node update --availability drain manager").ok();
+    let found = db.await_task(second);
+    assert!(found >= db.committed("manager"));
+}
