@@ -25,6 +25,8 @@ pub struct VolumeCall {
 /// A request of a primary to its standby, of a node that makes a backup, or of one that removes volumes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VolumeRequest {
+    /// Renew the lease. Only a primary of 0.3.0 sends this.
+    Heartbeat,
     /// Grant the last lease of a daemon that stops, which is longer.
     Farewell,
     /// Renew the leases of these standbys, instead of that of the call.
@@ -69,7 +71,7 @@ pub enum VolumeRequest {
 /// Response to a call.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VolumeAnswer {
-    /// Response to [`VolumeRequest::Farewell`].
+    /// Response to a request for a single lease.
     Lease(LeaseAnswer),
     /// Response to [`VolumeRequest::Heartbeats`]. It lacks the standbys that the node does not keep for the caller.
     Leases(BTreeMap<MoveId, LeaseAnswer>),

@@ -500,7 +500,7 @@ pub fn change(store: &Store, set: &VolumeSet, verdict: Verdict, now: Time) -> Op
     if step != state.step {
         (next.step, next.since, next.failures) = (step, now, 0);
         next.has_switched |= step == MoveStep::Switched;
-        if step == MoveStep::Switched {
+        if step == MoveStep::Stopping {
             next.former_standby = standby::former::of_move(store, set, state, now);
         }
         next.restore = state.restore.as_ref().map(|restore| Box::new(restore::enter(restore, step)));

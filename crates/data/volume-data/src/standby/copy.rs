@@ -142,14 +142,12 @@ impl VolumeCopies {
         Ok(())
     }
 
-    /// Begins with the copies of an earlier standby, one for each volume. They stay complete until the first commit.
-    pub(super) fn adopt(&mut self, copies: Vec<(PathBuf, Time)>) -> io::Result<()> {
-        let files = self.dir.join("files");
-        let Some(time) = copies.iter().map(|(_, time)| *time).min().filter(|_time| !files.exists()) else { return Ok(()) };
-        fs::create_dir(&files)?;
-        self.names.iter().zip(copies).try_for_each(|(name, (path, _))| fs::rename(path, self.files(name)))?;
-        File::open(files)?.sync_all()?;
-        self.store_record(CopyRecord { time, ..CopyRecord::default() })
+    /// Begins the first copy of a volume with these files, unless it has any.
+    pub(super) fn adopt(&mut self, name: &str, former: &Path) -> io::Result<()> {
+        if self.tree(name)?.receiver.is_some() || self.files(name).exists() {
+            return Ok(());
+        }
+        fs::create_dir_all(self.dir.join("files")).and_then(|()| fs::rename(former, self.files(name)))
     }
 
     /// Notes that the copy is no longer complete.

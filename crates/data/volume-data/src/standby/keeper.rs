@@ -324,6 +324,7 @@ impl Keeper {
     /// Answers a call of the primary.
     pub(super) async fn answer(self: &Arc<Self>, request: VolumeRequest) -> Result<VolumeAnswer> {
         match request {
+            VolumeRequest::Heartbeat => Ok(VolumeAnswer::Lease(self.heartbeat())),
             VolumeRequest::Farewell => {
                 let keeper = Arc::clone(self);
                 blocking(move || keeper.farewell()).await.map(VolumeAnswer::Lease)
@@ -336,9 +337,10 @@ impl Keeper {
                 self.accept_changes()?;
                 let list = move |keeper: &Self, copies: &mut VolumeCopies| {
                     keeper.accept_changes()?;
-                    let kept = |name: &String| keeper.around.engine.volumes.kept_copy(keeper.continues()?, name);
-                    let former = keeper.volumes.iter().map(kept).collect::<Option<_>>().unwrap_or_default();
-                    copies.adopt(former).map_err(|e| keeper.failure("use the copy of the former standby", e))?;
+                    if let Some(former) = keeper.continues().and_then(|id| keeper.around.engine.volumes.kept_copy(id, &volume))
+                    {
+                        copies.adopt(&volume, &former).map_err(|e| keeper.failure("use the copy of the former standby", e))?;
+                    }
                     let piece = copies.list(&volume, block, offset);
                     piece.map_err(|e| keeper.failure(&format!("read the copy of volume {volume}"), e))
                 };

@@ -79,10 +79,9 @@ impl VolumeStore {
         removed.map_err(|e| internal(&format!("delete the replaced files of volume {name}"), e))
     }
 
-    /// Returns the copy that a standby has left when it ended, with the time of its files.
-    pub fn kept_copy(&self, id: MoveId, name: &str) -> Option<(PathBuf, Time)> {
-        let dir = self.find_kept(id, name)?;
-        Some((dir.join("_data"), read_json(&dir.join(COPY)).ok()?))
+    /// Returns the copy that a standby has left when it ended.
+    pub fn kept_copy(&self, id: MoveId, name: &str) -> Option<PathBuf> {
+        self.find_kept(id, name).filter(|dir| dir.join(COPY).exists()).map(|dir| dir.join("_data"))
     }
 
     /// Notes that the files just put aside are the copy of a standby, and deletes all such copies but the oldest and the newest. Each
