@@ -61,7 +61,8 @@ pub enum Request {
     },
     /// Use another address or certificate for the next connection of a journal.
     Redirect(JournalId, Box<JournalPeer>),
-    /// Return when the standby has synced all changes so far, or fail after a time limit.
+    /// Return when the standby has synced all changes so far. After the time limit, the answer is [`Response::Done`] if it has synced
+    /// some, and a failure otherwise.
     Flush(JournalId, Duration),
     /// End a journal. Sync calls that must wait keep waiting.
     End(JournalId),

@@ -252,16 +252,18 @@ impl Link {
         lock(&self.queue).barrier(id, uptime())
     }
 
-    /// Returns when the standby has synced all changes so far, with their end.
-    pub(crate) fn flush(&self, id: JournalId, limit: Duration) -> io::Result<u64> {
+    /// Returns when the standby has synced all changes so far, with their end. `None` if it has synced only some within the limit.
+    pub(crate) fn flush(&self, id: JournalId, limit: Duration) -> io::Result<Option<u64>> {
         let end = self.barrier(id);
         self.wake();
         let acknowledged = |queue: &Queue| queue.streams.get(&id).map(|stream| stream.flow.acknowledged());
+        let before = acknowledged(&lock(&self.queue));
         let is_open = |queue: &mut Queue| acknowledged(queue).is_some_and(|position| Some(position) < end);
         let queue =
             self.progressed.wait_timeout_while(lock(&self.queue), limit, is_open).unwrap_or_else(PoisonError::into_inner).0;
         match acknowledged(&queue).zip(end) {
-            Some((position, end)) if position >= end => Ok(end),
+            Some((position, end)) if position >= end => Ok(Some(end)),
+            Some((position, _)) if Some(position) > before => Ok(None),
             Some(_) => Err(io::Error::other(queue.error.as_deref().unwrap_or("the standby does not acknowledge the changes"))),
             None => Err(io::Error::other("the journal has ended")),
         }

@@ -118,7 +118,9 @@ impl Client<'_> {
                 Link::begin(&server.links(), (journal, held.mounts.clone()), (group, *peer), server.dial)?;
             }
             Request::Redirect(journal, peer) => self.link(journal)?.redirect(*peer),
-            Request::Flush(journal, limit) => return self.link(journal)?.flush(journal, limit).map(Response::Synced),
+            Request::Flush(journal, limit) => {
+                return Ok(self.link(journal)?.flush(journal, limit)?.map_or(Response::Done, Response::Synced));
+            }
             Request::End(journal) => self.link(journal).into_iter().for_each(|link| link.end(journal, None)),
             Request::Watch(volume) => {
                 let mount = self.find(&volume)?;

@@ -19,7 +19,7 @@ use skep_types::volume_call::{VolumeCall, VolumeRequest};
 use super::{Freeze, LastPass, Rounds, read_last, too_slow, unexpected};
 use crate::moving::blocking;
 
-/// Time for the standby to acknowledge the changes so far. A full backlog takes 5 s at 100 Mbit/s.
+/// Max time between two acknowledgements of the changes so far. A slow link may take much longer for all of them.
 const FLUSH: Duration = Duration::from_secs(10);
 /// Max time of a hold for volumes whose containers are frozen anyway.
 const UNUSED_HOLD: Duration = Duration::from_secs(25);
@@ -138,9 +138,12 @@ impl Rounds {
         }
         // The address or the certificate may have changed.
         call(&self.engine, "send the journal", Request::Redirect(mark.id, Box::new(link.journal_peer()))).await?;
-        match call(&self.engine, "send the journal", Request::Flush(mark.id, FLUSH)).await? {
-            Response::Synced(position) => Ok(Some(JournalMark { position, ..mark.clone() })),
-            _ => Err(unexpected()),
+        loop {
+            match call(&self.engine, "send the journal", Request::Flush(mark.id, FLUSH)).await? {
+                Response::Synced(position) => return Ok(Some(JournalMark { position, ..mark.clone() })),
+                Response::Done => {}
+                _ => return Err(unexpected()),
+            }
         }
     }
 
