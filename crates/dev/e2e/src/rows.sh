@@ -1,4 +1,4 @@
-# Appends rows to the volumes /a and /b, and acknowledges each of them in /journal, which is outside of all hosts.
+# Appends rows to the volumes /a and /b, syncs them like a database, and acknowledges each of them in /journal, which is outside of all hosts.
 # With the argument "read", it only records the rows that it finds. TASK and NODE are variables of the service.
 trap exit TERM
 read -r now _ < /proc/uptime
@@ -16,7 +16,7 @@ for volume in a b; do
     [ -s /$volume/rows ] || seq 20000 > /$volume/constant
 done
 row=0
-while row=$((row + 1)) && echo "$TASK-$row" >> /a/rows && echo "$TASK-$row" >> /b/rows; do
+while row=$((row + 1)) && echo "$TASK-$row" >> /a/rows && echo "$TASK-$row" >> /b/rows && sync /a/rows /b/rows; do
     read -r now _ < /proc/uptime
     echo "ack $TASK $now $TASK-$row" >> /journal/lines
     sleep 0.2
