@@ -253,12 +253,17 @@ impl Call<'_> {
     fn set_attribute(&mut self, name: &CStr, request: Option<fuse_setxattr_in>) -> Result<(), Errno> {
         let (item, _order) = (self.open(Access::Path)?, self.mount.lock_node(self.node));
         let path = path_of(&item);
+        // The kernel has not checked whether it exists, so the error of a repeated request may be the right answer.
+        if self.intent.load(Ordering::Acquire) == 0 {
+            self.intent.store(1 + u64::from(rustix::fs::getxattr_query(&path, name).is_ok()), Ordering::Release);
+        }
+        let own_error = if self.intent.load(Ordering::Acquire) == 1 { Errno::EXIST } else { Errno::NODATA };
         let change = || {
             let Some(fuse_setxattr_in { size, flags, setxattr_flags, .. }) = request else {
-                return self.unless_done(Errno::NODATA, removexattr(&path, name));
+                return self.unless_done(own_error, removexattr(&path, name));
             };
             let value = self.input.get(..size as usize).ok_or(Errno::INVAL)?;
-            self.unless_done(Errno::EXIST, setxattr(&path, name, value, XattrFlags::from_bits_retain(flags)))?;
+            self.unless_done(own_error, setxattr(&path, name, value, XattrFlags::from_bits_retain(flags)))?;
             if setxattr_flags & FUSE_SETXATTR_ACL_KILL_SGID != 0 && name == c"system.posix_acl_access" {
                 chmod(&path, Mode::from_raw_mode(fstat(&item)?.st_mode) - Mode::SGID)?;
             }
