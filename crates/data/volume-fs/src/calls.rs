@@ -111,7 +111,7 @@ pub(crate) fn serve(mount: &Mount, slot: &mut Slot, identity: &mut Identity, is_
         call.identity.become_caller(&header);
         let changing = mount.changes.read().unwrap_or_else(PoisonError::into_inner);
         let result = call.change(opcode, changing);
-        let answer = Answer::new(header.unique, result.map(|()| &call.output[..call.length]), call.sync.is_some());
+        let answer = Answer::new(&header, result.map(|()| &call.output[..call.length]), call.sync.is_some());
         state.answered(&answer);
         deliver(mount, answer, call.sync.flatten());
     } else if let Some(opcode) = find(&QUERIES) {

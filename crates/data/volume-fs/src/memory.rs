@@ -14,7 +14,7 @@ use std::sync::Mutex;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{Acquire, Release};
 
-use fuse_abi::linux::fuse_entry_out;
+use fuse_abi::linux::{fuse_entry_out, fuse_in_header};
 use rustix::io::Errno;
 use skep_linux::file_server::LastingMemory;
 use skep_types::sync::lock;
@@ -37,6 +37,8 @@ const ANSWERED: u64 = 2;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Answer {
     pub(crate) unique: u64,
+    /// The thread that waits for it.
+    pub(crate) caller: u32,
     /// The length of the content.
     result: Result<usize, Errno>,
     content: [u64; ANSWER_WORDS],
@@ -45,10 +47,16 @@ pub(crate) struct Answer {
 }
 
 impl Answer {
-    pub(crate) fn new(unique: u64, result: Result<&[u8], Errno>, is_durable: bool) -> Self {
+    pub(crate) fn new(request: &fuse_in_header, result: Result<&[u8], Errno>, is_durable: bool) -> Self {
         let mut content = [0u64; ANSWER_WORDS];
         result.iter().for_each(|bytes| content.as_mut_bytes()[..bytes.len()].copy_from_slice(bytes));
-        Self { unique, result: result.map(<[u8]>::len), content, is_durable: is_durable && result.is_ok() }
+        Self {
+            unique: request.unique,
+            caller: request.pid,
+            result: result.map(<[u8]>::len),
+            content,
+            is_durable: is_durable && result.is_ok(),
+        }
     }
 
     pub(crate) fn result(&self) -> Result<&[u8], Errno> {
@@ -58,7 +66,8 @@ impl Answer {
     /// Writes as much of the answer as the words have room for.
     fn store(&self, words: &[AtomicU64]) {
         let result = self.result.map_or_else(|errno| -i64::from(errno.raw_os_error()), |length| length as i64);
-        let all = [self.unique, result.cast_unsigned(), self.is_durable.into()].into_iter().chain(self.content);
+        let flags = u64::from(self.caller) << 32 | u64::from(self.is_durable);
+        let all = [self.unique, result.cast_unsigned(), flags].into_iter().chain(self.content);
         words.iter().zip(all).for_each(|(word, value)| word.store(value, Release));
     }
 
@@ -66,7 +75,8 @@ impl Answer {
         let word = |index: usize| words.get(index).map_or(0, |word| word.load(Acquire));
         let result = word(1).cast_signed();
         let result = usize::try_from(result).map_err(|_negative| Errno::from_raw_os_error(-result as i32));
-        Self { unique: word(0), result, content: std::array::from_fn(|index| word(3 + index)), is_durable: word(2) != 0 }
+        let (caller, is_durable) = ((word(2) >> 32) as u32, word(2) & 1 != 0);
+        Self { unique: word(0), caller, result, content: std::array::from_fn(|index| word(3 + index)), is_durable }
     }
 }
 

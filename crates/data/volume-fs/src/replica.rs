@@ -59,6 +59,14 @@ impl Replica {
     }
 }
 
+/// True if SIGKILL is pending for a thread.
+fn is_killed(thread: u32) -> bool {
+    let status = std::fs::read(format!("/proc/{thread}/status")).unwrap_or_default();
+    let status = String::from_utf8_lossy(&status);
+    let pending = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigPnd:")?.trim(), 16).ok());
+    pending.is_some_and(|signals| signals >> (rustix::process::Signal::KILL.as_raw() - 1) & 1 == 1)
+}
+
 impl Mount {
     pub(crate) fn journal(&self) -> Option<Journal> {
         lock(&self.replica).journal.clone()
@@ -133,6 +141,15 @@ impl Mount {
         let is_done = |waiter: &mut Waiter| waiter.ticket.is_some_and(|(id, end)| id == journal && end <= position);
         let done = Vec::from_iter(lock(&self.replica).waiting.extract_if(.., is_done));
         done.iter().for_each(|Waiter { answer, .. }| self.reply(answer.unique, answer.result()));
+    }
+
+    /// Lets the sync calls of killed programs fail. The kernel does not end them while they wait.
+    pub(crate) fn release_killed(&self) {
+        let callers = Vec::from_iter(lock(&self.replica).waiting.iter().map(|waiter| waiter.answer.caller));
+        for caller in callers.into_iter().filter(|caller| is_killed(*caller)) {
+            let killed = Vec::from_iter(lock(&self.replica).waiting.extract_if(.., |waiter| waiter.answer.caller == caller));
+            killed.iter().for_each(|waiter| self.reply(waiter.answer.unique, Err(rustix::io::Errno::IO)));
+        }
     }
 
     /// Describes the mount for the daemon.

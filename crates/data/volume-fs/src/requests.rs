@@ -103,6 +103,7 @@ impl Client<'_> {
             Request::Rules(rules) => {
                 let mounts = server.mounts();
                 mounts.iter().try_for_each(|mount| rules.get(&mount.volume).map_or(Ok(()), |rule| mount.set_rule(*rule)))?;
+                mounts.iter().for_each(|mount| mount.release_killed());
                 return Ok(Response::Mounts(mounts.iter().map(|mount| (mount.volume.clone(), mount.state())).collect()));
             }
             Request::Hold(volumes, limit) => {

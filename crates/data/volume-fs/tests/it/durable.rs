@@ -88,3 +88,19 @@ fn durable_calls_outlast_a_crash_and_wait_for_the_decision_of_the_managers() {
         assert_results(children, result);
     }
 }
+
+#[test]
+fn killed_program_ends_while_the_others_keep_waiting() {
+    if !has_root() {
+        return;
+    }
+    let pair = Pair::new(|_| {});
+    let pause = pair.pause.write().unwrap();
+    let mut children = begin(&pair);
+    let mut killed = children.remove(0);
+    killed.kill().unwrap();
+    wait("its end", || (pair.state(None), killed.try_wait().unwrap().ok_or_else(String::new)).1);
+    assert_waiting(&mut children);
+    drop(pause);
+    assert_results(children, 0);
+}
