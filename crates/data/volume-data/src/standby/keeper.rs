@@ -161,6 +161,9 @@ impl Keeper {
             let keeper = Arc::clone(self);
             tokio::spawn(async move {
                 let result = keeper.work(|keeper, copies| keeper.install(copies)).await;
+                if let Err(error) = &result {
+                    tracing::warn!(volumes = keeper.volumes.join(", "), %error, "standbys: the copy cannot take over");
+                }
                 let mut state = lock(&keeper.state);
                 state.installation = if result.is_ok() { Installation::Complete } else { Installation::Waiting };
                 state.error = result.err().map(|error| error.message);
@@ -190,6 +193,8 @@ impl Keeper {
         let unrelated = self.check_names().err().map(|error| error.message);
         let failure = self.journals.failure();
         let (state, now) = (lock(&self.state), self.now());
+        // The check may have taken the files that are being installed for foreign ones.
+        let unrelated = unrelated.filter(|_error| state.installation == Installation::Waiting);
         let standby = &state.stored.duty.standby;
         // A primary whose journal does not arrive gives up its standby, so the copy is as new as the last sign of that primary.
         let heard = state.lease.since_heartbeat(now).filter(|_time| standby.is_in_sync());
