@@ -80,7 +80,7 @@ impl Engine {
     fn freeze(&self, container: &Container, frozen: bool) -> Result<()> {
         let word = if frozen { "pause" } else { "unpause" };
         // Without a lease, the container stays frozen until its shim gets the next one.
-        // A new daemon knows none, while the shim may still have one.
+        // After a restart of the daemon, only the file shows that the shim still has one.
         if frozen || !self.is_fenced(container) || container.bundle.join(skep_host_api::shim::LEASE_FILE).exists() {
             let changed = self.runtime.freeze(&self.cgroup(container), frozen);
             changed.map_err(|e| internal(&format!("{word} container {}", container.id), e))?;

@@ -126,7 +126,7 @@ impl Engine {
 
     /// Sends the signal of `docker kill`. The stop signal also keeps the restart policy from starting the container again.
     pub(super) async fn kill_with(&self, container: &Container, number: i32) -> Result<()> {
-        if number == own_signal(&container.info().config.stop_signal) {
+        if number == container.stop_signal() {
             container.update(false, |r| r.stopped_by_user = true)?;
         }
         match self.signal(container, number).await {

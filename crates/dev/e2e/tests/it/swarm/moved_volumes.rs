@@ -273,6 +273,7 @@ fn files_without_an_order_are_rejected() {
         let pass = tokio::time::timeout(LONG, client.pass(header.clone(), bytes)).await.expect("an answer").err();
         [
             pass,
+            call(VolumeRequest::Heartbeat).await,
             call(VolumeRequest::Farewell).await,
             call(list).await,
             call(VolumeRequest::Storage(StorageRequest::List("pg".into()))).await,
