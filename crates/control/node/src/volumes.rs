@@ -189,10 +189,8 @@ impl NodeVolumeLink {
     /// # Errors
     /// Those of [`send`](Self::send).
     pub async fn call(&self, call: VolumeCall) -> Result<VolumeAnswer, ControlError> {
-        let is_heartbeat = matches!(
-            call.request,
-            VolumeRequest::Heartbeat | VolumeRequest::Farewell | VolumeRequest::Heartbeats(_) | VolumeRequest::Release
-        );
+        let is_heartbeat =
+            matches!(call.request, VolumeRequest::Farewell | VolumeRequest::Heartbeats(_) | VolumeRequest::Release);
         let client = if is_heartbeat { &self.heartbeats } else { &self.files };
         client.call(call).await.map_err(|e| explain(self.ip, e))
     }

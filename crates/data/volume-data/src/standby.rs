@@ -89,6 +89,12 @@ impl Surroundings {
         Ok(link)
     }
 
+    /// Writes the order that `latest` returns, if any. It is called with the lock, so an earlier order never replaces a later one.
+    fn store(&self, writing: &Mutex<()>, latest: impl FnOnce() -> Option<StoredDuty>) -> Result<()> {
+        let _writing = lock(writing);
+        latest().map_or(Ok(()), |stored| stored.write(&self.engine.volumes))
+    }
+
     /// Returns the time until the next multiple of a period. All standbys of a host then share their wake-ups.
     fn until_next(&self, period: Duration) -> Duration {
         let passed = self.engine.uptime().as_nanos() % period.as_nanos();

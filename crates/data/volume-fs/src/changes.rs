@@ -255,9 +255,10 @@ impl Call<'_> {
         let path = path_of(&item);
         // The kernel has not checked whether it exists, so the error of a repeated request may be the right answer.
         if self.intent.load(Ordering::Acquire) == 0 {
-            self.intent.store(1 + u64::from(rustix::fs::getxattr_query(&path, name).is_ok()), Ordering::Release);
+            let own_error = if rustix::fs::getxattr_query(&path, name).is_ok() { Errno::NODATA } else { Errno::EXIST };
+            self.intent.store(own_error.raw_os_error() as u64, Ordering::Release);
         }
-        let own_error = if self.intent.load(Ordering::Acquire) == 1 { Errno::EXIST } else { Errno::NODATA };
+        let own_error = Errno::from_raw_os_error(self.intent.load(Ordering::Acquire) as i32);
         let change = || {
             let Some(fuse_setxattr_in { size, flags, setxattr_flags, .. }) = request else {
                 return self.unless_done(own_error, removexattr(&path, name));

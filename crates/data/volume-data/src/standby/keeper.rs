@@ -140,18 +140,31 @@ impl Keeper {
         self.around.engine.uptime()
     }
 
+    /// Changes the stored values, and writes them to disk.
+    fn store(&self, change: impl FnOnce(&mut State)) -> Result<()> {
+        self.around.store(&self.writing, || {
+            let mut state = lock(&self.state);
+            change(&mut state);
+            (!state.has_ended).then(|| state.stored.clone())
+        })
+    }
+
     /// Follows an order of the leader.
     pub(super) fn follow(self: &Arc<Self>, duty: StandbyDuty) {
         let (step, version) = (duty.standby.step, duty.standby.version);
-        if version > lock(&self.state).stored.duty.standby.version {
-            let _writing = lock(&self.writing);
-            let farewell = lock(&self.state).stored.farewell.filter(|granted| self.now() < *granted + 2 * FAREWELL);
-            let stored = StoredDuty { duty, promised: 0, journal: None, farewell };
-            let written = stored.write(&self.around.engine.volumes);
+        let is_new = {
+            let state = lock(&self.state);
+            // An order that could not be written is tried again.
+            version > state.lease.step().1 && version >= state.stored.duty.standby.version
+        };
+        if is_new {
+            let written = self.store(|state| {
+                state.stored.farewell.take_if(|granted| self.now() >= *granted + 2 * FAREWELL);
+                state.stored.duty = duty;
+            });
             let mut state = lock(&self.state);
-            state.error = written.as_ref().err().map(|error| error.message.clone());
-            if written.is_ok() {
-                state.stored = stored;
+            state.error = written.err().map(|error| error.message);
+            if state.error.is_none() {
                 state.lease.follow(step, version);
             }
         }
@@ -316,14 +329,9 @@ impl Keeper {
 
     /// Grants or refuses the last lease of a daemon. Blocks.
     fn farewell(&self) -> Result<LeaseAnswer> {
-        let _writing = lock(&self.writing);
         let now = self.now();
-        let (answer, stored) = {
-            let mut state = lock(&self.state);
-            state.stored.farewell = Some(now);
-            (state.lease.heartbeat(FAREWELL, now), (!state.has_ended).then(|| state.stored.clone()))
-        };
-        stored.map_or(Ok(()), |stored| stored.write(&self.around.engine.volumes)).map(|()| answer)
+        let answer = lock(&self.state).lease.heartbeat(FAREWELL, now);
+        self.store(|state| state.stored.farewell = state.stored.farewell.max(Some(now))).map(|()| answer)
     }
 
     /// Answers a call of the primary.

@@ -162,13 +162,11 @@ impl Primary {
 
     /// Changes the stored values, and writes them to disk.
     fn store(&self, change: impl FnOnce(&mut StoredDuty)) -> Result<()> {
-        let _writing = lock(&self.writing);
-        let stored = {
+        self.around.store(&self.writing, || {
             let mut state = lock(&self.state);
             change(&mut state.stored);
             (!state.has_ended).then(|| state.stored.clone())
-        };
-        stored.map_or(Ok(()), |stored| stored.write(&self.around.engine.volumes))
+        })
     }
 
     /// Follows an order of the leader.
