@@ -260,6 +260,9 @@ pub struct Exit {
     pub at: i64,
     /// Process ID of the container's first process.
     pub pid: i32,
+    /// The shim has sent the signal of [`ShimRequest::KillAt`], so the program has not chosen to end.
+    #[serde(default)]
+    pub is_interrupted: bool,
 }
 
 /// An additional process to run in the container.

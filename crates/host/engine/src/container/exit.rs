@@ -95,7 +95,7 @@ impl Engine {
         self.release(container).await;
         let stored = container.update(false, |r| {
             r.intent = intent;
-            r.is_interrupted = exit.at == 0 || self.closing.load(Ordering::Relaxed);
+            r.is_interrupted = exit.is_interrupted || self.closing.load(Ordering::Relaxed);
             r.info.state = state;
             r.info.exit_code = exit.code;
             r.info.oom_killed = exit.oom;
@@ -149,8 +149,8 @@ pub(super) fn found_exit(container: &Container) -> Exit {
     let pid = container.info().pid;
     read_json::<Exit>(&container.dir.join(EXIT_FILE)).ok().filter(|e| e.pid == pid).unwrap_or(Exit {
         code: UNKNOWN,
-        oom: false,
-        at: 0,
         pid,
+        is_interrupted: true,
+        ..Exit::default()
     })
 }

@@ -28,6 +28,8 @@ pub(super) struct Fence {
     file: PathBuf,
     /// A signal that is due if no daemon returns, with its time.
     signal: Option<(i32, Duration)>,
+    /// That signal was sent.
+    pub(super) has_signalled: bool,
     /// End of the time in which the daemon reads the files.
     hold: Option<Duration>,
     /// The container is also paused for another reason, so the shim does not resume it.
@@ -77,7 +79,9 @@ impl Fence {
 
     /// Returns the signal of [`signal_at`](Self::signal_at) once, when it is due.
     pub(super) fn take_signal(&mut self) -> Option<i32> {
-        self.signal.take_if(|(_, at)| *at <= uptime()).map(|(signal, _)| signal)
+        let (signal, _) = self.signal.take_if(|(_, at)| *at <= uptime())?;
+        self.has_signalled = true;
+        Some(signal)
     }
 
     /// Freezes or resumes the container, according to the time. Must not be called before its program runs.

@@ -327,16 +327,34 @@ fn task_gets_more_time_than_its_lease_to_stop_for_a_drain_and_a_return() {
     }
 }
 
-#[test]
-fn task_saves_its_memory_only_if_its_stopped_daemon_does_not_return() {
-    needs!();
-    let Some(image) = images::busybox() else { return skip("needs the static busybox") };
+/// Starts a task that writes a file at its stop signal, and then ends with success.
+fn start_saver() -> Option<Writer> {
+    let image = images::busybox()?;
     let db = Writer(Testbed::swarm_with_defaults(3, 1));
     db.load(images::archive(&image, "busybox:latest"));
     let program = "trap 'sleep 1; echo saved > /a/dump; exit' USR1; n=0; while sleep 0.5; do echo $((n+=1)); done & wait";
     let line = "service create -q --name db -l skep.volume.copies=2 --stop-signal USR1 --constraint node.role==worker --mount src=a,dst=/a \
-                busybox sh -c";
+                --restart-condition on-failure busybox sh -c";
     let _ = db.skep("manager", &line.split(' ').chain([program]).collect::<Vec<_>>()).ok();
+    Some(db)
+}
+
+#[test]
+fn task_that_was_stopped_for_want_of_a_daemon_starts_again() {
+    needs!();
+    let Some(db) = start_saver() else { return skip("needs the static busybox") };
+    let [first, _] = db.await_standby("current", &["a"]);
+    let pid = db.await_running("manager", "db", 1)[0].pid;
+    db.stop_daemon(first);
+    wait("the end of the task", || that(!fs::exists(format!("/proc/{pid}")).expect("readable"), "it runs"));
+    db.start_daemon(first);
+    wait("the next task", || that(db.running("manager", "db").iter().any(|task| task.pid != pid), db.run("why db").out));
+}
+
+#[test]
+fn task_saves_its_memory_only_if_its_stopped_daemon_does_not_return() {
+    needs!();
+    let Some(db) = start_saver() else { return skip("needs the static busybox") };
     let [first, second] = db.await_standby("current", &["a"]);
     let pid = db.await_running("manager", "db", 1)[0].pid;
     db.stop_daemon(first);
