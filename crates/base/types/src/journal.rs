@@ -9,6 +9,9 @@ use crate::{JournalId, NodeId};
 /// Label of the container of a task whose volumes should have a journal.
 pub const JOURNAL_LABEL: &str = "com.skep.journal";
 
+/// The time that a stopping container waits for a standby does not count for its grace period, up to this many periods in total.
+pub const MAX_GRACE_PERIODS: u32 = 10;
+
 /// The behaviour of a sync call on a mounted volume after it has synced the local disk.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SyncRule {

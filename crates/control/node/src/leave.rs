@@ -1,17 +1,13 @@
 //! Leaving a swarm. Errors while removing the swarm's containers are returned.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use skep_types::control::{Code, ControlError, LocalState};
 use skep_types::dataplane::DataPlane;
-use skep_types::spec::Role;
+use skep_types::spec::{ContainerSpec, Role};
 
 use crate::error::{internal, locked_leave, not_in_swarm};
 use crate::node::{MembershipView, NodeContext};
-
-/// Time between the stop signal and SIGKILL.
-const GRACE: Duration = Duration::from_secs(10);
 
 /// Returns Docker's error for a manager that leaves without `--force`.
 fn refusal(shared: &NodeContext) -> ControlError {
@@ -90,7 +86,7 @@ async fn remove_tasks(shared: &Arc<NodeContext>) -> Vec<String> {
     for o in shared.executor.observe().await {
         let executor = shared.executor.clone();
         stops.spawn(async move {
-            executor.shutdown(o.task, GRACE).await?;
+            executor.shutdown(o.task, ContainerSpec::GRACE).await?;
             executor.remove(o.task).await
         });
     }

@@ -96,6 +96,8 @@ pub struct MountState {
     pub below: PathBuf,
     /// The rule for its sync calls.
     pub rule: SyncRule,
+    /// The time for which its programs have waited for standbys, since the start of this server.
+    pub delay: Duration,
     /// Its journal, unless that has ended.
     pub journal: Option<JournalState>,
     /// The reason why its last journal has ended, or does not reach the standby.

@@ -8,6 +8,8 @@ use std::time::Instant;
 use rustix::event::epoll::{self, EventData, EventFlags};
 use skep_types::sync::lock;
 
+use crate::delay::Waiting;
+
 /// Max requests of a mount at once. A disk that hangs then leaves threads for the other mounts.
 const MAX_ACTIVE: usize = 12;
 
@@ -16,14 +18,14 @@ struct State {
     active: usize,
     holds: usize,
     /// The journal has too many changes without an acknowledgement.
-    is_throttled: bool,
+    throttled: Option<Waiting>,
     /// The next request wakes a thread.
     is_armed: bool,
 }
 
 impl State {
     fn is_open(&self) -> bool {
-        self.holds == 0 && !self.is_throttled && self.active < MAX_ACTIVE
+        self.holds == 0 && self.throttled.is_none() && self.active < MAX_ACTIVE
     }
 }
 
@@ -41,7 +43,7 @@ impl Gate {
     /// Returns a gate with one [hold](Self::hold). Its events have the number of the mount.
     pub(crate) fn new(events: Arc<OwnedFd>, device: Arc<OwnedFd>, mount: u64) -> io::Result<Self> {
         epoll::add(&events, &device, EventData::new_u64(mount), EventFlags::ONESHOT)?;
-        let state = Mutex::new(State { active: 0, holds: 1, is_throttled: false, is_armed: false });
+        let state = Mutex::new(State { active: 0, holds: 1, throttled: None, is_armed: false });
         Ok(Self { state, emptied: Condvar::new(), events, device, mount })
     }
 
@@ -74,8 +76,8 @@ impl Gate {
         self.change(|state| state.active -= 1);
     }
 
-    pub(crate) fn throttle(&self, is_throttled: bool) {
-        self.change(|state| state.is_throttled = is_throttled);
+    pub(crate) fn throttle(&self, waiting: Option<Waiting>) {
+        self.change(|state| state.throttled = waiting);
     }
 
     /// Begins no further request until [`release`](Self::release).

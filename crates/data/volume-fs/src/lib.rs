@@ -17,6 +17,7 @@
 mod calls;
 mod changes;
 mod compare;
+mod delay;
 mod gate;
 mod keeper;
 mod link;

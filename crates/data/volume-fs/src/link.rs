@@ -75,7 +75,7 @@ impl Stream {
     fn throttle(&mut self, now: Duration) {
         if self.flow.is_full(self.is_waiting, now) != self.is_full {
             self.is_full = !self.is_full;
-            self.mounts.iter().for_each(|mount| mount.gate.throttle(self.is_full));
+            self.mounts.iter().for_each(|mount| mount.gate.throttle(self.is_full.then(|| mount.delay.begin())));
         }
     }
 }
@@ -298,7 +298,7 @@ impl Link {
     pub(crate) fn end(&self, id: JournalId, error: Option<String>) {
         let Some(stream) = lock(&self.queue).streams.remove(&id) else { return };
         for mount in &stream.mounts {
-            mount.gate.throttle(false);
+            mount.gate.throttle(None);
             mount.detach(id, error.clone());
         }
         self.progressed.notify_all();

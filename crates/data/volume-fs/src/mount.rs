@@ -12,6 +12,7 @@ use skep_types::journal::SyncRule;
 use skep_types::sync::lock;
 use zerocopy::IntoBytes;
 
+use crate::delay::Delay;
 use crate::gate::Gate;
 use crate::keeper::Keeper;
 use crate::memory::Memory;
@@ -69,6 +70,7 @@ pub(crate) struct Mount {
     pub(crate) nodes: Nodes,
     pub(crate) gate: Gate,
     pub(crate) replica: Mutex<Replica>,
+    pub(crate) delay: Arc<Delay>,
     pub(crate) watchers: Watchers,
     pub(crate) memory: &'static Memory,
     /// Shared from the start of a change until it has its record. Its exclusive holder sees the files as the journal has them.
@@ -95,6 +97,7 @@ impl Mount {
             settings,
             busy: Mutex::default(),
             replica: Mutex::new(Replica::new(rule)),
+            delay: Arc::default(),
             watchers: Watchers::default(),
             memory: shared.memory,
             changes: RwLock::default(),

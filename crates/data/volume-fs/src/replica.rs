@@ -8,6 +8,7 @@ use skep_types::JournalId;
 use skep_types::journal::SyncRule;
 use skep_types::sync::lock;
 
+use crate::delay::Waiting;
 use crate::link::Link;
 use crate::memory::{Answer, Remembered};
 use crate::mount::{Mount, Settings};
@@ -32,6 +33,7 @@ struct Waiter {
     /// `None` without a journal: only a new rule ends the wait.
     ticket: Ticket,
     _remembered: Option<Remembered>,
+    _waiting: Waiting,
 }
 
 /// The state of a mount's standby.
@@ -133,7 +135,8 @@ impl Mount {
                 return self.reply(answer.unique, answer.result());
             }
         }
-        replica.waiting.push(Waiter { answer, ticket: own, _remembered: self.memory.remember(self.id, &answer) });
+        let remembered = self.memory.remember(self.id, &answer);
+        replica.waiting.push(Waiter { answer, ticket: own, _remembered: remembered, _waiting: self.delay.begin() });
     }
 
     /// Answers the sync calls that a standby has completed.
@@ -165,6 +168,7 @@ impl Mount {
             device: self.number,
             below: path_of(&self.below).replace("self", &std::process::id().to_string()).into(),
             rule: replica.rule,
+            delay: self.delay.total(),
             journal: replica.journal.as_ref().and_then(describe),
             error: replica.journal.as_ref().map_or_else(|| replica.error.clone(), |journal| journal.link.error()),
         }

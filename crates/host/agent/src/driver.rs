@@ -14,6 +14,7 @@ use skep_types::clock::Clock;
 use skep_types::control::Assignment;
 use skep_types::mask::Mask;
 use skep_types::object::{TaskState, TaskStatus};
+use skep_types::spec::ContainerSpec;
 use skep_types::{NetworkId, TaskId};
 use tokio::sync::watch;
 
@@ -27,8 +28,6 @@ use crate::{ContainerEvent, ExecError, Executor, Started};
 const RETRY: Duration = Duration::from_secs(1);
 /// Max time for connected clients to send their requests. Some never do. Docker waits this long before each stop.
 const REQUESTS: Duration = Duration::from_secs(2);
-/// Default time between the stop signal and SIGKILL.
-pub const GRACE: Duration = Duration::from_secs(10);
 
 /// Requested state of the task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -235,8 +234,8 @@ impl Driver {
     }
 
     async fn stop(&self) -> Result<(), ExecError> {
-        let grace = self.assignment.spec.container.stop_grace.unwrap_or(GRACE);
-        self.executor.before_stop(&self.assignment, grace.max(GRACE)).await;
+        let grace = self.assignment.spec.container.grace();
+        self.executor.before_stop(&self.assignment, grace.max(ContainerSpec::GRACE)).await;
         self.executor.shutdown(self.assignment.task.id, grace).await
     }
 

@@ -29,7 +29,6 @@ mod worker;
 
 pub use agent::{Agent, AgentConfig, AgentEvent, GossipReceiver};
 pub use attachments::Attachments;
-pub use driver::GRACE;
 pub use entry::EntryConfig;
 pub use executor::{
     ContainerEvent, ExecError, Executor, MovingVolumes, ObservedState, ObservedTask, SharedImages, Started, TaskExit,

@@ -7,13 +7,13 @@ use skep_types::clock::Clock;
 use skep_types::control::{Assignment, KnownTask, newer};
 use skep_types::file::StoredFile;
 use skep_types::object::TaskState;
-use skep_types::spec::PortConfig;
+use skep_types::spec::{ContainerSpec, PortConfig};
 use skep_types::{FileId, TaskId};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::driver::{DesiredTask, Driver, GRACE, addresses, is_out_of_service};
+use crate::driver::{DesiredTask, Driver, addresses, is_out_of_service};
 use crate::files::AgentFiles;
 use crate::plane::Plane;
 use crate::reporter::Reporter;
@@ -188,12 +188,12 @@ impl Worker {
         let executor = self.executor.clone();
         self.runtime.spawn(async move {
             let remove = async || {
-                executor.shutdown(id, GRACE).await?;
+                executor.shutdown(id, ContainerSpec::GRACE).await?;
                 executor.remove(id).await
             };
             while let Err(e) = remove().await {
                 tracing::warn!(task = %id, error = %e, "agent: cannot remove the container of an unknown task, retrying");
-                tokio::time::sleep(GRACE).await;
+                tokio::time::sleep(ContainerSpec::GRACE).await;
             }
         });
     }

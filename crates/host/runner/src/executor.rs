@@ -253,8 +253,7 @@ impl TaskRunner {
 
     /// Stops a task that must get no requests, and returns its error. The task must not end while its container runs.
     async fn reject(&self, assignment: &Assignment, cause: String) -> ExecError {
-        let stopped =
-            self.shutdown(assignment.task.id, assignment.spec.container.stop_grace.unwrap_or(skep_agent::GRACE)).await;
+        let stopped = self.shutdown(assignment.task.id, assignment.spec.container.grace()).await;
         stopped.map_or_else(|error| ExecError { temporary: true, ..error }, |()| permanent(cause))
     }
 

@@ -10,8 +10,6 @@ use skep_types::mask::Mask;
 
 /// Time in which the engine notices the end of a container that has killed its hook.
 const EXIT_WAIT: Duration = Duration::from_secs(1);
-/// Default seconds between the stop signal and SIGKILL, as in Docker.
-const DEFAULT_GRACE: i64 = 10;
 
 /// Runs commands in their order, until one fails.
 async fn run(engine: &dyn TaskEngine, container: &str, kind: &str, hooks: &[ExecConfig]) -> Result<(), String> {
@@ -44,8 +42,7 @@ pub(crate) async fn post_start(engine: &dyn TaskEngine, assignment: &Assignment,
                 return Ok(());
             }
         }
-        let grace =
-            assignment.spec.container.stop_grace.map_or(DEFAULT_GRACE, |grace| grace.as_secs().try_into().unwrap_or(i64::MAX));
+        let grace = assignment.spec.container.grace().as_secs().try_into().unwrap_or(i64::MAX);
         // Fails if the container has ended, which may be the cause.
         let _ = engine.stop(container, grace).await;
     }

@@ -50,7 +50,7 @@ pub struct ContainerSpec {
     /// Signal that stops the container. Empty uses the image's signal, or SIGTERM.
     #[serde(default)]
     pub stop_signal: String,
-    /// Time between the stop signal and SIGKILL. `None` means 10 s.
+    /// Time between the stop signal and SIGKILL. See [`grace`](Self::grace).
     #[serde(default)]
     pub stop_grace: Option<Duration>,
     /// Health check. `None` uses the image's.
@@ -225,6 +225,15 @@ pub enum MountKind {
 }
 
 impl ContainerSpec {
+    /// Default time between the stop signal and SIGKILL.
+    pub const GRACE: Duration = Duration::from_secs(10);
+
+    /// Returns the time between the stop signal and SIGKILL.
+    #[must_use]
+    pub fn grace(&self) -> Duration {
+        self.stop_grace.unwrap_or(Self::GRACE)
+    }
+
     /// Returns the volumes and bind mounts that the container can change.
     pub fn written_mounts(&self) -> impl Iterator<Item = &Mount> {
         self.mounts.iter().filter(|mount| matches!(mount.kind, MountKind::Volume | MountKind::Bind) && !mount.read_only)

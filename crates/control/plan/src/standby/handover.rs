@@ -2,6 +2,7 @@
 
 use skep_state::Store;
 use skep_types::Time;
+use skep_types::journal::MAX_GRACE_PERIODS;
 use skep_types::object::{Task, TaskState};
 use skep_types::standby::{Standby, StandbyStep};
 
@@ -23,9 +24,9 @@ pub(crate) fn holds(store: &Store, task: &Task) -> bool {
 
 /// True if a task on the primary can still change the volumes, and has time left to stop.
 pub(super) fn has_tasks(store: &Store, standby: &Standby, now: Time) -> bool {
-    let grace = |task: &Task| store.revision(task.service, task.revision).and_then(|spec| spec.container.stop_grace);
-    let has_time =
-        |task: &Task| standby.handover.is_none_or(|began| now <= began.after(grace(task).unwrap_or_default()).after(STOP_WAIT));
+    let grace = |task: &Task| store.revision(task.service, task.revision).map(|spec| spec.container.grace());
+    let longest = |task: &Task| grace(task).unwrap_or_default().saturating_mul(MAX_GRACE_PERIODS);
+    let has_time = |task: &Task| standby.handover.is_none_or(|began| now <= began.after(longest(task)).after(STOP_WAIT));
     let may_run = |task: &Task| task.desired == TaskState::Running || task.status.state >= TaskState::Starting;
     let mut tasks = store.tasks_of_node(standby.primary).filter(|task| may_run(task) && !task.status.state.is_terminal());
     tasks.any(|task| has_time(task) && standbys(store, task).any(|own| own.id == standby.id))

@@ -95,6 +95,8 @@ pub(crate) struct ContainerDriver {
     /// Report the next start as a restart.
     restarting: bool,
     kills: u32,
+    /// The delays of its volumes, as far as they have postponed SIGKILL or were before the stop signal.
+    delays: Vec<Duration>,
     /// Delay before the next attempt of an automatic start. `None` if a client has requested the start: its failure is final.
     retry: Option<Duration>,
     /// Callers that wait for a result. Each is a client connection or a task, so their number is limited elsewhere.
@@ -124,6 +126,7 @@ impl ContainerDriver {
             files: Vec::new(),
             restarting: false,
             kills: 0,
+            delays: Vec::new(),
             // A start that the record demands has no client that waits for its result.
             retry: Some(RETRY.first),
             waiters: Vec::new(),
@@ -208,6 +211,7 @@ impl ContainerDriver {
                 LifecycleStep::Create => Box::pin(self.create()).await,
                 LifecycleStep::Run => Box::pin(self.run_program()).await,
                 LifecycleStep::Signal(signal) => {
+                    self.delays = self.engine.volume_delays(&self.container.info());
                     // A process that cannot be reached gets SIGKILL when its time is over.
                     let _ = Box::pin(self.engine.signal(&self.container, signal)).await;
                     self.lifecycle.signalled(step, self.now());
@@ -439,6 +443,12 @@ impl ContainerDriver {
     }
 
     async fn kill(&mut self) {
+        let before = std::mem::replace(&mut self.delays, self.engine.volume_delays(&self.container.info()));
+        let delay = self.delays.iter().zip(before).map(|(total, before)| total.saturating_sub(before)).max();
+        self.lifecycle.postpone_kill(delay.unwrap_or_default());
+        if self.lifecycle.next(self.now()) != LifecycleStep::Kill {
+            return;
+        }
         self.kills += 1;
         let sent = self.engine.signal(&self.container, SIGKILL).await;
         // Any other error may mean that the process has just ended. The shim must then be able to record the exit code.

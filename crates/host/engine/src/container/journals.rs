@@ -90,6 +90,12 @@ impl Engine {
         volumes.filter_map(|name| Some(self.volumes.get(name).ok()?.mountpoint.into())).collect()
     }
 
+    /// Returns for each volume of a container how long its programs have waited for standbys. It may be a second old.
+    pub(super) fn volume_delays(&self, info: &ContainerInfo) -> Vec<Duration> {
+        let delay = |name| self.volumes.mounts.state(name).map_or(Duration::ZERO, |state| state.delay);
+        super::volumes::names(&info.mounts).into_iter().map(delay).collect()
+    }
+
     /// Names a running container that reaches the files of a volume through another of its mounts. It sees no later mount or unmount.
     fn bystander(&self, name: &str, must_write: bool) -> Option<String> {
         let path = PathBuf::from(self.volumes.get(name).ok()?.mountpoint);

@@ -24,6 +24,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use skep_types::backoff::Backoff;
 use skep_types::container::{ContainerState, EngineRestart};
+use skep_types::journal::MAX_GRACE_PERIODS;
 
 /// The signal that no process can ignore.
 pub(crate) const SIGKILL: i32 = 9;
@@ -137,6 +138,8 @@ pub(crate) struct Lifecycle {
     /// Signal that has not been sent yet.
     signal: Option<i32>,
     kill_at: Option<Duration>,
+    /// Time beyond which SIGKILL is not postponed.
+    last_kill: Duration,
     start_at: Duration,
 }
 
@@ -156,7 +159,7 @@ impl Lifecycle {
             ContainerState::Removing => Some(Intent::Remove { volumes: false }),
             _ => None,
         });
-        let mut lifecycle = Self { process, intent, signal: None, kill_at: None, start_at: now };
+        let mut lifecycle = Self { process, intent, signal: None, kill_at: None, last_kill: Duration::MAX, start_at: now };
         match intent {
             // The program may not have received the signal.
             Some(Intent::Stop(ending) | Intent::Restart(ending)) => lifecycle.end(ending, now),
@@ -263,12 +266,18 @@ impl Lifecycle {
         }
         let kills = ending.signal == SIGKILL;
         let grace = if kills { Some(0) } else { ending.grace };
-        let deadline = grace.map(|seconds| now.saturating_add(Duration::from_secs(seconds)));
-        self.kill_at = match (self.kill_at, deadline) {
+        let after = |periods| grace.map(|seconds| now.saturating_add(Duration::from_secs(seconds).saturating_mul(periods)));
+        self.last_kill = self.last_kill.min(after(MAX_GRACE_PERIODS).unwrap_or(Duration::MAX));
+        self.kill_at = match (self.kill_at, after(1)) {
             (Some(a), Some(b)) => Some(a.min(b)),
             (a, b) => a.or(b),
         };
         self.signal = (!kills).then_some(ending.signal);
+    }
+
+    /// Gives a stopping process the time that it has waited for a standby. It would otherwise be killed while it saves its state.
+    pub(crate) fn postpone_kill(&mut self, delay: Duration) {
+        self.kill_at = self.kill_at.map(|at| at.saturating_add(delay).min(self.last_kill).max(at));
     }
 
     /// [`LifecycleStep::Create`] has succeeded.
@@ -278,7 +287,14 @@ impl Lifecycle {
 
     /// [`LifecycleStep::Run`] has succeeded.
     pub(crate) fn started(&mut self) {
-        *self = Self { process: ProcessState::Running, intent: None, signal: None, kill_at: None, start_at: Duration::ZERO };
+        *self = Self {
+            process: ProcessState::Running,
+            intent: None,
+            signal: None,
+            kill_at: None,
+            last_kill: Duration::MAX,
+            start_at: Duration::ZERO,
+        };
     }
 
     /// [`LifecycleStep::Create`] or [`LifecycleStep::Run`] has failed, and its remains are gone. The container is not started again before
@@ -319,7 +335,7 @@ impl Lifecycle {
 
     /// [`LifecycleStep::Finish`] has been carried out, and the record contains the new intent.
     pub(crate) fn finished(&mut self, intent: Option<Intent>, start_at: Duration) {
-        *self = Self { process: ProcessState::Absent, intent, signal: None, kill_at: None, start_at };
+        *self = Self { process: ProcessState::Absent, intent, signal: None, kill_at: None, last_kill: Duration::MAX, start_at };
     }
 
     /// [`LifecycleStep::Clear`] has been carried out.

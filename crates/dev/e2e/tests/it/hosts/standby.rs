@@ -6,13 +6,15 @@ use skep_testkit::{images, skip};
 use super::{fails, ok, ssh};
 use crate::docs::servers::Testbed;
 
-/// Speed of the database's host.
-const BYTES_PER_SECOND: u64 = 250_000;
-/// Time for the copy of the last changes. A daemon that leaves the swarm waits for 60 s at most.
-const SECONDS: u64 = 80;
+/// The bytes that the host of the database sends in a second, and the seconds that its last changes take.
+type Transfer = (u64, u64);
+/// The standby becomes outdated. A daemon that leaves the swarm waits for 60 s at most.
+const STALLING: Transfer = (250_000, 80);
+/// The standby stays current, so the task waits for it longer than its grace period.
+const THROTTLING: Transfer = (4_000_000, 20);
 
 /// Lets `leave` end the host of a database. Its task writes a large file when it stops.
-fn keeps_last_changes(leave: impl Fn(&mut Testbed, &str)) {
+fn keeps_last_changes((rate, seconds): Transfer, leave: impl Fn(&mut Testbed, &str)) {
     if let Some(why) = skep_e2e::missing() {
         return skip(why);
     }
@@ -24,28 +26,29 @@ fn keeps_last_changes(leave: impl Fn(&mut Testbed, &str)) {
     ok(w, "node1", &format!("{} install && skep load -i $DIR/busybox.tar", testbed::binary().display()));
     ok(w, "node1", "skep swarm init --advertise-addr 192.0.2.11 && skep swarm update --encryption never");
     ok(w, "node1", "skep host add root@192.0.2.12 root@192.0.2.13");
-    let size = SECONDS * BYTES_PER_SECOND;
     let options = "--constraint node.hostname!=node1 --mount src=pg,dst=/data --label skep.volume.copies=2";
-    let program = format!("trap \"head -c {size} /dev/urandom > /data/last; exit\" TERM; sleep 100000 & wait");
+    // With small writes, a busy machine would use up the grace period.
+    let save = format!("dd if=/dev/urandom of=/data/last iflag=fullblock bs={rate} count={seconds}");
+    let program = format!("trap \"{save}; exit\" TERM; sleep 100000 & wait");
     ok(w, "node1", &format!("skep service create --quiet --name db {options} busybox sh -c '{program}'"));
     wait("the standby", || {
         let service = ok(w, "node1", "skep service inspect db");
         that(service.contains(r#""State": "current""#), service)
     });
     let primary = ok(w, "node1", "skep service ps --filter desired-state=running --format '{{.Node}}' db").trim().to_owned();
-    ok(w, &primary, &format!("tc qdisc add dev eth0 root tbf rate {BYTES_PER_SECOND}bps burst 128k latency 100ms"));
+    ok(w, &primary, &format!("tc qdisc add dev eth0 root tbf rate {rate}bps burst 128k latency 100ms"));
 
     leave(w, &primary);
     let found = wait("the next task", || match w.run("node1", "skep service exec db stat -c %s /data/last 2>&1") {
         (code, output) if code == 0 || output.contains("No such file") => Ok(output),
         (_, output) => Err(output),
     });
-    assert_eq!(found.trim(), size.to_string());
+    assert_eq!(found.trim(), (seconds * rate).to_string());
 }
 
 #[test]
 fn removed_host_hands_its_last_changes_to_the_standby() {
-    keeps_last_changes(|w, host| {
+    keeps_last_changes(STALLING, |w, host| {
         fails(w, "node1", "skep host rm --force node2 node3", &["the standby of pg cannot take over", "is removed as well"]);
         ok(w, "node1", &format!("skep node update --label-add skep.drain=return {host}"));
         fails(w, "node1", &format!("skep host rm --force {host}"), &["skep.drain=return", "this host was not changed"]);
@@ -54,12 +57,19 @@ fn removed_host_hands_its_last_changes_to_the_standby() {
     });
 }
 
+#[test]
+fn task_that_waits_for_its_standby_is_not_killed_while_it_saves() {
+    keeps_last_changes(THROTTLING, |w, host| {
+        drop(ok(w, "node1", &format!("skep node update --availability drain --wait {host}")))
+    });
+}
+
 mod long {
     use super::*;
 
     #[test]
     fn removal_of_a_host_waits_for_a_standby_that_is_about_to_begin() {
-        keeps_last_changes(|w, host| {
+        keeps_last_changes(STALLING, |w, host| {
             let other = if host == "node2" { "node3" } else { "node2" };
             ok(w, "node1", &format!("skep node update --availability pause {other}"));
             ok(w, "node1", "skep service update -d --label-rm skep.volume.copies db");
@@ -74,7 +84,7 @@ mod long {
 
     #[test]
     fn drained_host_can_be_switched_off_after_the_wait() {
-        keeps_last_changes(|w, host| {
+        keeps_last_changes(STALLING, |w, host| {
             ok(w, "node1", &format!("skep node update --availability drain --wait {host}"));
             w.power_off(host);
         });
@@ -82,7 +92,7 @@ mod long {
 
     #[test]
     fn uninstalled_manager_hands_its_last_changes_to_the_standby() {
-        keeps_last_changes(|w, host| {
+        keeps_last_changes(STALLING, |w, host| {
             ok(w, "node1", "skep node promote --wait node2 node3");
             ok(w, host, "skep uninstall --force");
         });

@@ -277,6 +277,21 @@ fn sigkill_as_stop_signal_is_sent_at_once() {
 }
 
 #[test]
+fn wait_for_a_standby_postpones_sigkill_within_a_limit() {
+    let seconds = Duration::from_secs;
+    let stop = Intent::Stop(Ending { signal: 15, grace: Some(10) });
+    let mut lifecycle = Lifecycle::recover(ContainerState::Running, Some(stop), FoundProcess::Running, seconds(0));
+    lifecycle.signalled(LifecycleStep::Signal(15), seconds(0));
+    lifecycle.postpone_kill(seconds(7));
+    assert_eq!(lifecycle.next(seconds(10)), LifecycleStep::Wait(Some(seconds(17))));
+    lifecycle.postpone_kill(seconds(1000));
+    assert_eq!(lifecycle.next(seconds(17)), LifecycleStep::Wait(Some(seconds(100))));
+    assert_eq!(lifecycle.request(Request::Stop(Ending::KILL), seconds(20)), Ok(()));
+    lifecycle.postpone_kill(seconds(3));
+    assert_eq!(lifecycle.next(seconds(20)), LifecycleStep::Kill);
+}
+
+#[test]
 fn restart_delay_doubles_until_a_stable_run() {
     let delays: Vec<_> = (0..12).map(|count| restart_delay(Duration::from_secs(1), count).as_millis()).collect();
     assert_eq!(delays[..4], [100, 200, 400, 800]);
