@@ -124,7 +124,7 @@ fn drain_leaves_the_lease_to_a_task_that_is_still_stopping() {
 fn task_that_never_ends_delays_a_drain_only_for_a_while() {
     let mut w = Testbed::protected(3);
     w.node(w.standby().primary.0, |n| n.spec.availability = Availability::Drain);
-    for (seconds, step) in [(0, StandbyStep::Current), (50, StandbyStep::Current), (50, StandbyStep::TakingOver)] {
+    for (seconds, step) in [(0, StandbyStep::Current), (150, StandbyStep::Current), (20, StandbyStep::TakingOver)] {
         w.now = w.now.after(Duration::from_secs(seconds));
         w.reconcile_sets(&StandbyReports::new());
         assert_eq!(w.standby().step, step);
