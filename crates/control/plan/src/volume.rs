@@ -29,7 +29,7 @@ use skep_types::{NodeId, Time};
 
 use crate::draft::Draft;
 use crate::{group, moving};
-pub(crate) use locate::{Location, generation, has_intact, has_unrelated_files, locate, starts_empty};
+pub(crate) use locate::{Location, generation, has_intact, has_unrelated_files, locate, starts_empty, starts_empty_on};
 pub use locate::{first_disputed, has_files, is_disputed, is_missing};
 pub(crate) use migrations::adopt_stopped;
 pub use records::is_displaced;

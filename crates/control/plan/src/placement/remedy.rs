@@ -17,7 +17,8 @@ use super::home::Cause;
 use crate::constraint::fits_all;
 use crate::sets::Users;
 use crate::volume::{
-    Ties, User, absent_nodes, has_files, has_intact, has_newest, has_unrelated_files, is_held, is_unconfirmed, tied,
+    Ties, User, absent_nodes, has_files, has_intact, has_newest, has_unrelated_files, is_held, is_unconfirmed, starts_empty_on,
+    tied,
 };
 use crate::{group, moving, standby};
 
@@ -256,7 +257,12 @@ impl Waiting<'_> {
         }
         if found.is_empty() {
             // Neither node can run the task, so both volumes move to a third one.
-            found.extend(self.nodes().into_iter().find_map(|node| self.move_to(first, here, node)));
+            let can_follow =
+                |node: &&Arc<Node>| self.move_to(second, there, node).is_some() || starts_empty_on(self.store, second, node.id);
+            found.extend(self.nodes().into_iter().filter(can_follow).find_map(|node| self.move_to(first, here, node)));
+        }
+        if found.is_empty() {
+            found.extend(self.admit(there));
         }
         if found.is_empty() { self.without_holder(here.id) } else { found }
     }

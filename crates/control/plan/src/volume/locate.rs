@@ -147,6 +147,12 @@ pub(crate) fn starts_empty(store: &Store, name: &str) -> bool {
         }
 }
 
+/// True if a volume ties no task to another node than this one: it starts empty anyway, and this node has no old copy.
+pub(crate) fn starts_empty_on(store: &Store, name: &str, node: NodeId) -> bool {
+    let lacks_files = store.node(node).and_then(|node| node.volume(name)).is_some_and(|volume| !has_files(&volume));
+    lacks_files && !is_unconfirmed(store, name) && starts_empty(store, name)
+}
+
 /// Compares a record with the stamps of other nodes. They are newer if the managers' tables were restored from a backup.
 fn check(store: &Store, record: &VolumeRecord) -> Location {
     let name = &record.claim.name;
@@ -193,7 +199,8 @@ pub(crate) fn locate(store: &Store, task: &Task, names: &BTreeSet<String>) -> Lo
             |node: &NodeId| store.node(*node).and_then(|node| node.volume(name)).is_none_or(|volume| has_files(&volume));
         recorded.first().map_or(home, |first| Some(first.holder).filter(has_it))
     };
-    let others = names.iter().filter(|name| store.volume(name).is_none());
+    let follows = |name: &String| recorded.first().is_some_and(|first| starts_empty_on(store, name, first.holder));
+    let others = names.iter().filter(|name| store.volume(name).is_none() && !follows(name));
     let found = recorded.iter().map(|record| (&record.claim.name, check(store, record)));
     let found = found.chain(others.map(|name| (name, search(store, name, beside(name), constraints))));
     let (mut first, mut prepared) = (None, None);

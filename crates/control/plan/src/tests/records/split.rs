@@ -184,3 +184,17 @@ fn old_copy_does_not_hide_that_a_removed_volume_starts_empty() {
     swarm.set(2, "pg", NodeVolume { discarded: files(7, 2).files, ..NodeVolume::default() });
     assert!(volume::starts_empty(&swarm.0.store, "pg"));
 }
+
+#[test]
+fn removed_volume_starts_empty_beside_the_others_unless_an_old_copy_is_there() {
+    for (with_copy, remedies) in [(3, vec![]), (2, vec![moved("wal", 3, false)])] {
+        let mut swarm = split();
+        swarm.set(with_copy, "pg", files(7, 1));
+        swarm.set(1, "pg", NodeVolume { discarded: files(7, 2).files, ..NodeVolume::default() });
+        swarm.change_node(1, |node| node.spec.availability = Availability::Drain);
+        swarm.create(S, spec("db", &["pg", "wal"], &[FOREVER]));
+        assert_eq!(swarm.task(S).remedies(), remedies);
+        let place = if remedies.is_empty() { swarm.place(S) } else { swarm.move_to(3, &["wal"], S).pop().unwrap() };
+        assert_eq!(place, 5 - with_copy);
+    }
+}
