@@ -54,7 +54,7 @@ pub fn awaited_restart(store: &Store, service: &Service) -> Option<JournalRestar
 #[must_use]
 pub fn is_switching(store: &Store, service: &Service) -> bool {
     let takes_over = |standby: &Standby| {
-        let has_begun = matches!(standby.step, StandbyStep::TakingOver | StandbyStep::Installing);
+        let has_begun = standby.handover.is_some() || matches!(standby.step, StandbyStep::TakingOver | StandbyStep::Installing);
         standby.error.is_none() && (has_begun || super::hands_over(store, standby))
     };
     let arrives = |task: &Task| task.is_desired() && task.status.state < TaskState::Running && task.left_files().is_some();

@@ -430,7 +430,11 @@ impl Testbed {
         self.pass(61);
         (0..2).for_each(|_| self.follow(&StandbyReports::new()));
         self.request(old.node, StepRequest::MarkCurrent, 0);
-        (0..2).for_each(|_| self.follow(&StandbyReports::new()));
+        for _ in 0..2 {
+            self.follow(&StandbyReports::new());
+            let do_requests_wait = crate::standby::is_switching(&self.store, self.store.service(S).unwrap());
+            assert_eq!(do_requests_wait, self.running().is_empty());
+        }
         old.primary
     }
 }
