@@ -16,6 +16,9 @@ use crate::{NodeId, ServiceId, Time};
 /// Highest slot whose volumes have records. Services with more tasks hardly keep data of their own.
 pub const MAX_SLOT: u64 = 100;
 
+/// Max former holders in a record. A node has up to 1,000 records in one object.
+const MAX_LEFT: usize = 16;
+
 /// The record of a volume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeRecord {
@@ -31,6 +34,9 @@ pub struct VolumeRecord {
     /// The record comes from a backup of the swarm, and the volume may have moved since. Tasks and backups wait for a user's choice.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_unconfirmed: bool,
+    /// The times at which the volume has left its last holders.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub left: BTreeMap<NodeId, Time>,
 }
 
 /// The latest scheduled backup of each volume of a holder, by any service.
@@ -61,14 +67,31 @@ impl VolumeRecord {
     /// Returns a record that applies to all services.
     #[must_use]
     pub fn new(claim: VolumeClaim, holder: NodeId, since: Time) -> Self {
-        Self { claim, holder, since, apart: BTreeSet::new(), is_unconfirmed: false }
+        Self { claim, holder, since, apart: BTreeSet::new(), is_unconfirmed: false, left: BTreeMap::new() }
+    }
+
+    /// Returns the time since which the files of another node than the holder are no longer the current ones, or a later time.
+    #[must_use]
+    pub fn left_at(&self, node: NodeId) -> Time {
+        self.left.get(&node).copied().unwrap_or(self.since)
     }
 
     /// Returns the record after the swarm has decided to continue with other files.
     #[must_use]
     pub fn next(&self, holder: NodeId, files: ClaimedFiles, now: Time) -> Self {
         let claim = VolumeClaim { name: self.claim.name.clone(), generation: self.claim.generation.saturating_add(1), files };
-        Self { apart: self.apart.clone(), ..Self::new(claim, holder, now) }
+        Self { apart: self.apart.clone(), left: self.left_for(holder, now), ..Self::new(claim, holder, now) }
+    }
+
+    /// Returns [`left`](Self::left) for the record that follows this one.
+    #[must_use]
+    pub fn left_for(&self, holder: NodeId, now: Time) -> BTreeMap<NodeId, Time> {
+        let mut left = self.left.clone();
+        left.insert(self.holder, now);
+        left.remove(&holder);
+        let oldest = left.iter().min_by_key(|(_, time)| **time).map(|(node, _)| *node).filter(|_node| left.len() > MAX_LEFT);
+        left.retain(|node, _| Some(*node) != oldest);
+        left
     }
 }
 

@@ -34,7 +34,7 @@ use crate::protection::has_previous_manager;
 use crate::sets::{self, Source, Users, policy};
 use crate::slot;
 use crate::volume::{self, Ties, User, is_returning};
-pub(crate) use directory::{expected_return, is_in_use as uses_directory, taken_from};
+pub(crate) use directory::{expected_return, is_in_use as uses_directory};
 pub use ends::add_ends;
 pub(crate) use handover::holds;
 pub use journal::{JournalRestart, awaited_restart, is_switching, wants_journal};
@@ -345,7 +345,7 @@ pub(crate) fn slots(store: &Store, service: &Service) -> BTreeSet<u64> {
 }
 
 /// True if a standby no longer has the files that the swarm uses.
-fn is_void(store: &Store, set: &VolumeSet, users: &Users, standby: &Standby) -> bool {
+pub(crate) fn is_void(store: &Store, set: &VolumeSet, users: &Users, standby: &Standby) -> bool {
     let is_elsewhere = |name: &String| store.volume(name).is_some_and(|record| record.holder != standby.primary);
     let has_left = |user: &User| {
         desired_task(store, &user.service, user.slot).and_then(|task| task.node).is_some_and(|node| node != standby.primary)

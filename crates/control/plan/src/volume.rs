@@ -89,7 +89,7 @@ pub(crate) fn note_left(draft: &mut Draft<'_>, task: &Task) {
         let others = store.nodes_with_volume(name).filter(|(node, _)| is_left(node));
         let newest = others.filter_map(|(node, volume)| Some((volume.files?.stamp.generation, node.id))).max();
         let (_, node) = newest.filter(|(generation, _)| *generation > 0)?;
-        Some((node, crate::standby::taken_from(store, name, node).unwrap_or(record.since)))
+        Some((node, record.left_at(node)))
     };
     if let Some(left) = names_of(store, task).iter().find_map(left) {
         let is_known = |home: &VolumeHome| home.left.is_some_and(|(node, _)| node == left.0);

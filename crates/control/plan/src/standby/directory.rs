@@ -45,17 +45,11 @@ pub(super) fn home<'a>(store: &'a Store, volumes: &'a [String], primary: NodeId)
     (!node.underlay.is_cut_off && volumes.iter().all(is_ready)).then_some(node)
 }
 
-/// Returns the time at which a failover has last taken a volume from a node, unless another one has brought it back.
-pub(crate) fn taken_from(store: &Store, name: &str, node: NodeId) -> Option<Time> {
-    let last = store.set_of(name)?.failovers.iter().rfind(|failover| [failover.from, failover.to].contains(&node))?;
-    (last.from == node).then_some(last.at)
-}
-
 /// Returns the time at which the volumes of a standby have left its node, if they return there.
 pub(super) fn left_at(store: &Store, standby: &Standby) -> Option<Time> {
-    home(store, &standby.volumes, standby.primary).filter(|node| node.id == standby.node)?;
-    let latest = |name: &str| Some(failover(store, name, standby.primary)?.at);
-    standby.volumes.iter().find_map(|name| taken_from(store, name, standby.node).or_else(|| latest(name)))
+    let node = home(store, &standby.volumes, standby.primary).filter(|node| node.id == standby.node)?;
+    let directories = super::records(store, standby).filter(|record| node.directory(&record.claim.name).is_some());
+    directories.map(|record| record.left_at(node.id)).min()
 }
 
 /// True if a task runs with the directory of a volume. It keeps writing to it after a user has renamed it, and no copy has those changes.

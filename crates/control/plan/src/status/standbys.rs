@@ -9,6 +9,7 @@ use skep_types::journal::PeriodicCause;
 use skep_types::object::{NodeState, Service, TaskState};
 use skep_types::spec::Availability;
 use skep_types::standby::{Standby, StandbyStep};
+use skep_types::volume_set::VolumeSet;
 use skep_types::{NodeId, Time};
 
 use super::{Problem, Reason};
@@ -16,7 +17,7 @@ use crate::moving::desired_task;
 use crate::placement::{lack_of_room, lasting_refusal};
 use crate::sets::Users;
 use crate::standby::{
-    JournalRestart, ends_quorum, is_moving, manual_cause, may_keep, needs_consent, needs_node, obstacle, restart_for,
+    JournalRestart, ends_quorum, is_moving, is_void, manual_cause, may_keep, needs_consent, needs_node, obstacle, restart_for,
 };
 use crate::volume;
 
@@ -102,8 +103,10 @@ pub(super) fn slots(store: &Store, service: &Service) -> Vec<SlotStatus> {
     }
     let mut numbers = crate::standby::slots(store, service);
     numbers.extend(store.sets_of_service(service).into_iter().filter(|(_, set)| set.standby.is_some()).map(|(slot, _)| slot));
-    let judge = |slot| match store.sets_of_slot(service, slot).into_iter().find_map(|set| set.standby.as_ref()) {
-        Some(standby) => with_standby(store, service, Standby { slot, ..standby.clone() }),
+    // After a move, the former one remains until the leader next looks at it.
+    let valid = |set: &VolumeSet| set.standby.clone().filter(|standby| !is_void(store, set, &Users::of(store, set), standby));
+    let judge = |slot| match store.sets_of_slot(service, slot).into_iter().find_map(|set| valid(set)) {
+        Some(standby) => with_standby(store, service, Standby { slot, ..standby }),
         None => without_standby(store, service, slot),
     };
     numbers.into_iter().map(judge).collect()

@@ -32,7 +32,8 @@ pub fn record_at(store: &Store, name: &str, node: NodeId, now: Time) -> VolumeRe
     let files = store.node(node).and_then(|node| node.volume(name)?.files);
     let files = files.map_or(ClaimedFiles::Any, |files| ClaimedFiles::Stamped(files.stamp));
     let apart = old.iter().flat_map(|old| &old.apart).filter(|id| store.service(**id).is_some()).copied().collect();
-    VolumeRecord { apart, ..VolumeRecord::new(VolumeClaim { name: name.to_owned(), generation, files }, node, now) }
+    let left = old.map(|old| old.left_for(node, now)).unwrap_or_default();
+    VolumeRecord { apart, left, ..VolumeRecord::new(VolumeClaim { name: name.to_owned(), generation, files }, node, now) }
 }
 
 /// Writes or deletes records. Returns the result of `change`.

@@ -198,3 +198,13 @@ fn removed_volume_starts_empty_beside_the_others_unless_an_old_copy_is_there() {
         assert_eq!(place, 5 - with_copy);
     }
 }
+
+#[test]
+fn standby_that_a_move_has_left_behind_is_not_shown() {
+    let (mut swarm, _) = Swarm::database(STANDBY);
+    let other = swarm.protect();
+    let is_current = |swarm: &Swarm| crate::status::status(&swarm.0.store, swarm.0.now).services[&S].slots[0].is_current();
+    assert!(is_current(&swarm));
+    swarm.move_to(other, &["pg"], S);
+    assert!(!is_current(&swarm));
+}

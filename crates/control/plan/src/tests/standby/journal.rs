@@ -99,5 +99,10 @@ fn later_failovers_keep_the_time_at_which_the_files_have_left_a_node() {
         }
     }
     assert!(expected[0].1 < expected[1].1);
-    expected.into_iter().for_each(|(node, time)| assert_eq!(crate::standby::taken_from(&w.store, "pg", node), time));
+    let record = w.store.volume("pg").unwrap();
+    expected.iter().for_each(|(node, time)| assert_eq!(Some(record.left_at(*node)), *time));
+    // A move brings the volume back, and another one takes it away.
+    let (first, later) = (expected[0].0, w.now.after(Duration::from_secs(60)));
+    let moved = record.next(first, record.claim.files, w.now).next(record.holder, record.claim.files, later);
+    assert_eq!(moved.next(expected[1].0, record.claim.files, later.after(Duration::from_secs(60))).left_at(first), later);
 }
