@@ -79,8 +79,7 @@ fn open_below(path: &Path) -> io::Result<OwnedFd> {
     if !has_handles || FOREIGN.contains(&(fstatfs(&below)?.f_type as u32)) {
         return refuse(format!("{} is not on a local file system such as ext4 or XFS", path.display()));
     }
-    let mut mounts = skep_archive::mounts::of("self")?.into_iter().map(|mount| mount.point);
-    if let Some(inner) = mounts.find(|point| point.starts_with(&path) && *point != path) {
+    if let Some(inner) = skep_archive::mounts::first_below(&path)? {
         return refuse(format!("another file system is mounted at {}", inner.display()));
     }
     find_user(&path).map_or(Ok(below), |user| refuse(format!("{user} of the host uses {}", path.display())))

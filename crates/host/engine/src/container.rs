@@ -112,6 +112,9 @@ pub struct ContainerRecord {
     /// See [`Phase::is_interrupted`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_interrupted: bool,
+    /// The volumes in which another file system hid files from copies at its last start. It keeps that mount if the host removes it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub uncopyable: Vec<String>,
     /// Local volumes that are filled with the image's content if they are empty: (volume directory, path in the
     /// container).
     #[serde(default)]

@@ -26,10 +26,10 @@ use crate::shim_client::ShimConnection;
 /// Time for a shim to answer. It may be waiting for its processes to freeze.
 const ANSWER: Duration = Duration::from_secs(3);
 /// Time for which a start waits for a lease. After a reboot, the standby or the managers answer within a few seconds.
-const START_WAIT: Duration = Duration::from_secs(10);
+pub(crate) const START_WAIT: Duration = Duration::from_secs(10);
 /// Time that must remain of a lease for a start, and the interval at which a start checks that.
 const START_MARGIN: Duration = Duration::from_secs(1);
-const POLL: Duration = Duration::from_millis(100);
+pub(crate) const POLL: Duration = Duration::from_millis(100);
 
 /// Interval for logging the containers that have lost their lease.
 const REPORT: Duration = Duration::from_secs(5);

@@ -369,8 +369,9 @@ impl VolumeStore {
         unless_missing(remove_tree(&aside))
     }
 
-    /// Removes the mount of a volume whose files are about to be replaced. No container may use it.
+    /// Removes the mount of a volume whose files are about to be replaced. No container may use it, and no other mount may be in it.
     fn uncover(&self, name: &str) -> Result<()> {
+        self.hidden_mount(name).map_or(Ok(()), |text| Err(conflict(text)))?;
         self.mounts.note_obstacle(name, None);
         self.mounts.unmount(name, true).map_err(|e| internal(&format!("unmount volume {name}"), e))
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::ffi::OsStringExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use procfs_core::process::{MountInfo, MountOptFields};
 
@@ -43,6 +43,14 @@ pub struct MountEntry {
 /// Fails if the process has ended, or `/proc` cannot be read.
 pub fn of(process: &str) -> io::Result<Vec<MountEntry>> {
     Ok(parse(&std::fs::read(format!("/proc/{process}/mountinfo"))?))
+}
+
+/// Returns a mount point of this process below a directory. Its path must have no symlinks.
+///
+/// # Errors
+/// Fails if `/proc` cannot be read.
+pub fn first_below(dir: &Path) -> io::Result<Option<PathBuf>> {
+    Ok(of("self")?.into_iter().map(|mount| mount.point).find(|point| point.starts_with(dir) && point != dir))
 }
 
 /// Parses a table of mounts.

@@ -21,7 +21,7 @@ use super::{Outcome, find, run};
 /// Fails if the copy could have files of different moments, or would replace others.
 fn check(engine: &Engine, source: &str, volume: &str) -> Result<()> {
     require_unused(engine, "copy", source)?;
-    engine.volumes.require_own_directory(source)?;
+    engine.require_copyable(source)?;
     match engine.volumes.get(volume) {
         Ok(_) => Err(conflict(format!("copy volume {source}: {volume} exists: remove it, or choose another name"))),
         Err(_) => Ok(()),

@@ -32,7 +32,7 @@ impl Tree {
     /// Returns the files of a volume.
     pub(super) fn of_volume(engine: &Engine, name: &str) -> Result<Self> {
         let info = find(engine, name)?;
-        engine.volumes.require_own_directory(name)?;
+        engine.require_copyable(name)?;
         Ok(Self { name: name.to_owned(), at: info.mountpoint.into(), origin: info.stamp.origin })
     }
 }
@@ -121,7 +121,7 @@ impl Making {
         let mut copies = self.begin(&storage)?;
         self.early_passes(&mut copies)?;
         let time = self.last_pass(&mut copies)?.unix_seconds();
-        let is_own = self.trees.iter().try_for_each(|tree| self.engine.volumes.require_own_directory(&tree.name));
+        let is_own = self.trees.iter().try_for_each(|tree| self.engine.require_copyable(&tree.name));
         is_own.map_err(|error| io::Error::other(error.message))?;
         let (mut verified, mut damaged) = (Vec::new(), Vec::new());
         for TreeCopy { tree, sender, writer, .. } in copies {

@@ -125,7 +125,7 @@ impl Outgoing {
     /// Sends a pass over a volume. If the target has lost its copy, it gets all files again.
     async fn pass(&self, engine: &Arc<Engine>, swarm: &Arc<dyn SwarmVolumes>, index: usize, is_last: bool) -> Result<()> {
         let name = &self.volumes[index];
-        engine.volumes.require_own_directory(name)?;
+        engine.require_copyable(name)?;
         let volume = engine.volumes.get(name)?;
         let at = engine.volumes.files_of(&volume);
         let labels = if is_last { volume.labels } else { Default::default() };
@@ -144,7 +144,7 @@ impl Outgoing {
                 lock(&self.progress).senders[index] = Some(Arc::new(next));
                 return match self.is_stopped.load(Ordering::Relaxed) {
                     true => Err(conflict("the move has ended")),
-                    false => engine.volumes.require_own_directory(name),
+                    false => engine.require_copyable(name),
                 };
             }
             sender = begin(engine, at.clone(), name).await?;

@@ -270,15 +270,18 @@ impl Keeper {
         paths.find_map(|path| Some(skep_archive::changed_after(&path, after).ok()??.display().to_string()))
     }
 
-    /// Names a directory on another disk that lacks the space for its volume. A takeover would fail while it replaces the files.
+    /// Names a directory that contains a mount, or is on another disk and lacks space. A takeover would fail while it replaces the files.
     fn find_misfit(&self, copies: &VolumeCopies) -> Option<String> {
         let device = |path: &Path| std::fs::metadata(path).ok().map(|found| found.dev());
-        self.volumes.iter().find_map(|name| {
-            let (path, files) = (self.around.engine.volumes.directory_path(name)?, copies.files(name));
-            (device(&path)? != device(&files)?).then_some(())?;
-            let room = (self.around.free)(&path).ok()?.saturating_add(skep_archive::size(&path).ok()?);
-            let text = || format!("the disk of {} lacks the space for volume {name}: free some there", path.display());
-            (skep_archive::size(&files).ok()? > room).then(text)
+        let inner = self.volumes.iter().find_map(|name| self.around.engine.volumes.inner_mount(name));
+        inner.or_else(|| {
+            self.volumes.iter().find_map(|name| {
+                let (path, files) = (self.around.engine.volumes.directory_path(name)?, copies.files(name));
+                (device(&path)? != device(&files)?).then_some(())?;
+                let room = (self.around.free)(&path).ok()?.saturating_add(skep_archive::size(&path).ok()?);
+                let text = || format!("the disk of {} lacks the space for volume {name}: free some there", path.display());
+                (skep_archive::size(&files).ok()? > room).then(text)
+            })
         })
     }
 

@@ -169,7 +169,7 @@ impl Rounds {
         if !last.is_none_or(has_stayed_frozen) {
             return Err(conflict("the containers have continued during the copy"));
         }
-        self.trees.iter().try_for_each(|tree| self.engine.volumes.require_own_directory(&tree.name))?;
+        self.trees.iter().try_for_each(|tree| self.engine.require_copyable(&tree.name))?;
         let mut digests = Vec::new();
         passes.sort_by_key(|pass| pass.index);
         for LastPass { index, sender, open, mut file } in passes {
@@ -213,7 +213,7 @@ impl Rounds {
                 "the driver or options of volume {name} place its files outside of Skep's directory"
             )));
         }
-        self.engine.volumes.require_own_directory(name)?;
+        self.engine.require_copyable(name)?;
         Ok(self.engine.volumes.files_of(&info))
     }
 

@@ -11,8 +11,10 @@ use std::time::Duration;
 use skep_types::container::{ContainerInfo, MountPoint};
 use skep_types::journal::{JOURNAL_LABEL, PeriodicCause};
 
+use super::Container;
 use crate::Engine;
 use crate::error::{Result, conflict, internal};
+use crate::leases::{POLL, START_WAIT};
 
 /// Interval for checking the mounts that no standby looks at.
 const CHECK: Duration = Duration::from_secs(2);
@@ -46,9 +48,13 @@ impl Engine {
     /// Prepares the volumes of a container that starts.
     ///
     /// # Errors
-    /// 409 if the sync calls of a volume must wait for a standby, and it cannot be mounted.
-    pub(super) async fn mount_journals(self: &Arc<Self>, info: &ContainerInfo) -> Result<Vec<VolumeUse>> {
-        let (mut uses, mounts) = (Vec::new(), &self.volumes.mounts);
+    /// 409 if the sync calls of a volume must wait for a standby, and no journal can have its changes.
+    pub(super) async fn mount_journals(
+        self: &Arc<Self>,
+        container: &Container,
+        info: &ContainerInfo,
+    ) -> Result<Vec<VolumeUse>> {
+        let (mut uses, mut uncopyable, mounts) = (Vec::new(), Vec::new(), &self.volumes.mounts);
         for name in super::volumes::names(&info.mounts) {
             let Some(volume) = self.volumes.get(name).ok().filter(|volume| volume.is_plain() && !volume.anonymous) else {
                 continue;
@@ -72,15 +78,49 @@ impl Engine {
                     None => self.mount_volume(name, path, info.ids.is_some()).await.err().map(PeriodicCause::MountFailed),
                 };
                 mounts.note_obstacle(name, cause.clone());
-                if cause.is_some() && mounts.is_required(name) {
-                    return Err(conflict(format!(
-                        "volume {name} has lost its journal: it can start when a manager knows that"
-                    )));
+                if cause.is_some() {
+                    self.give_up_journal(name).await?;
                 }
+            } else if self.volumes.hidden_mount(name).is_some() {
+                self.give_up_journal(name).await?;
+                uncopyable.push(name.to_owned());
             }
             uses.push(VolumeUse((Arc::clone(&turn), Arc::clone(&starts))));
         }
+        if !uses.is_empty() {
+            container.note(|record| record.uncopyable = uncopyable);
+        }
         Ok(uses)
+    }
+
+    /// Fails if a copy of a volume would have other files than its containers. Copies call this before and after they read.
+    ///
+    /// # Errors
+    /// 409.
+    pub fn require_copyable(&self, name: &str) -> Result<()> {
+        self.volumes.require_own_directory(name)?;
+        let in_container = || {
+            let mut records = self.writers(&[name.to_owned()]).into_iter().map(|container| container.record());
+            let user = records.find(|record| record.uncopyable.iter().any(|volume| volume == name))?.info.name;
+            let user = user.trim_start_matches('/');
+            Some(format!("the container {user} still has a file system that was mounted in volume {name}: restart it"))
+        };
+        self.volumes.hidden_mount(name).or_else(in_container).map_or(Ok(()), |text| Err(conflict(text)))
+    }
+
+    /// Waits until no standby counts on the journal of a volume, which would miss the changes of a container.
+    async fn give_up_journal(&self, name: &str) -> Result<()> {
+        let (mounts, volume, limit) = (Arc::clone(&self.volumes.mounts), name.to_owned(), self.runtime.uptime() + START_WAIT);
+        blocking(move || mounts.end_journal(&volume))
+            .await
+            .map_err(|e| internal(&format!("end the journal of volume {name}"), e))?;
+        while self.volumes.mounts.is_required(name) {
+            if self.runtime.uptime() >= limit {
+                return Err(conflict(format!("volume {name} has lost its journal: it can start when a manager knows that")));
+            }
+            tokio::time::sleep(POLL).await;
+        }
+        Ok(())
     }
 
     /// Returns the mounts for which `sync` in a container waits. A privileged one may need the only seccomp listener for itself.
@@ -90,10 +130,10 @@ impl Engine {
         volumes.filter_map(|name| Some(self.volumes.get(name).ok()?.mountpoint.into())).collect()
     }
 
-    /// Returns for each volume of a container how long its programs have waited for standbys. It may be a second old.
+    /// Returns for each mounted volume of a container how long its programs have waited for standbys. It may be a second old.
     pub(super) fn volume_delays(&self, info: &ContainerInfo) -> Vec<Duration> {
-        let delay = |name| self.volumes.mounts.state(name).map_or(Duration::ZERO, |state| state.delay);
-        super::volumes::names(&info.mounts).into_iter().map(delay).collect()
+        let delay = |name| Some(self.volumes.mounts.state(name)?.delay);
+        super::volumes::names(&info.mounts).into_iter().filter_map(delay).collect()
     }
 
     /// Names a running container that reaches the files of a volume through another of its mounts. It sees no later mount or unmount.

@@ -134,7 +134,7 @@ impl Engine {
         let restarts = record.info.state == ContainerState::Restarting;
         let lender = self.lender(container, &record)?;
         record.info.ids = self.assign_ids(container, &record.info.host)?;
-        let journals = self.mount_journals(&record.info).await?;
+        let journals = self.mount_journals(container, &record.info).await?;
         let sandbox = self.join_networks(container, &record).await?;
         self.mount_plugin_volumes(container, &mut record).await?;
         self.check_propagation(&record.info.mounts)?;

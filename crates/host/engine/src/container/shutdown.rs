@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use skep_types::journal::MAX_GRACE_PERIODS;
 use tokio::task::JoinSet;
 
 use super::Container;
@@ -33,7 +34,11 @@ impl Engine {
             self.closing.store(true, Ordering::Relaxed);
             let ending = |container: Arc<Container>| Some((container.ending(None, None, &self.stop_timeout).ok()?, container));
             let all: Vec<_> = self.containers().into_iter().filter_map(ending).collect();
-            let running: Vec<Ending> = all.iter().filter(|(_, c)| c.is_running()).map(|(ending, _)| *ending).collect();
+            let longest = |(ending, container): &(Ending, Arc<Container>)| {
+                let periods = if self.volume_delays(&container.info()).is_empty() { 1 } else { MAX_GRACE_PERIODS };
+                Ending { grace: ending.grace.map(|grace| grace.saturating_mul(periods.into())), ..*ending }
+            };
+            let running: Vec<Ending> = all.iter().filter(|(_, c)| c.is_running()).map(longest).collect();
             let mut stops = JoinSet::new();
             for (ending, container) in all {
                 let engine = Arc::clone(self);

@@ -200,11 +200,25 @@ impl VolumeStore {
         Some(format!("{path} of volume {name} {cause}: mount its disk, or run skep up in the project"))
     }
 
-    /// Fails if a copy of a volume would have the files of another directory. Copies call this before and after they read.
-    ///
-    /// # Errors
-    /// 409.
-    pub fn require_own_directory(&self, name: &str) -> Result<()> {
+    /// Names a file system that a user has mounted in the directory of a volume, or on top of its journal's mount. Blocks.
+    pub fn inner_mount(&self, name: &str) -> Option<String> {
+        (!is_file_volume(name) && (self.directory(name).is_some() || self.is_mounted(name))).then_some(())?;
+        let path = self.get(name).ok()?.mountpoint;
+        let dir = self.below(name, &path).unwrap_or_else(|| open(name, &path)).and_then(|dir| dir.real_path());
+        let point = skep_archive::mounts::first_below(&dir.ok()?).ok()??;
+        Some(format!(
+            "another file system is mounted at {}, in volume {name}: mount it elsewhere, and give it to the service as a volume of its own",
+            point.display()
+        ))
+    }
+
+    /// The same if copies would lack its files, because they read below the mount of a journal.
+    pub(crate) fn hidden_mount(&self, name: &str) -> Option<String> {
+        self.is_mounted(name).then(|| self.inner_mount(name))?
+    }
+
+    /// Fails if the path of a volume has the files of another directory.
+    pub(crate) fn require_own_directory(&self, name: &str) -> Result<()> {
         self.directory_problem(name).map_or(Ok(()), |text| Err(conflict(text)))
     }
 

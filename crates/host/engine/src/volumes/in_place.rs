@@ -56,6 +56,9 @@ impl VolumeStore {
         if !received.exists() {
             return Err(io::Error::new(io::ErrorKind::NotFound, "they are no longer there"));
         }
+        if let Some(text) = self.inner_mount(name) {
+            return Err(io::Error::other(text));
+        }
         if let Some(stored) = self.directory(name)
             && let Some(file) = file_name(name, &stored.directory.path)
         {

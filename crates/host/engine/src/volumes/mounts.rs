@@ -333,6 +333,14 @@ impl VolumeMounts {
         self.read(&mut client, BTreeMap::new()).and_then(|()| self.update(&mut client)).and(mounted.map(drop))
     }
 
+    /// Ends the journal of a volume, if it has one. Blocks.
+    pub(crate) fn end_journal(&self, volume: &str) -> io::Result<()> {
+        let mut client = lock(&self.client);
+        self.update(&mut client)?;
+        let Some(journal) = self.state(volume).and_then(|state| state.journal) else { return Ok(()) };
+        self.call(&mut client, &Request::End(journal.id)).and_then(|_done| self.update(&mut client))
+    }
+
     /// Removes the mount of a volume, if it has one. Unless `is_forced`, this fails while a program of the host uses it. Blocks.
     pub(crate) fn unmount(&self, volume: &str, is_forced: bool) -> io::Result<()> {
         if self.state(volume).is_none() {

@@ -17,6 +17,8 @@ const AGAIN: Duration = Duration::from_millis(200);
 const RESET: Duration = Duration::from_secs(1);
 /// Max time until all processes are frozen. One that waits for its disk delays this, and the shim does nothing else meanwhile.
 const FREEZING: Duration = Duration::from_secs(2);
+/// Max time that a program takes to end after its stop signal.
+const STOPPING: Duration = Duration::from_secs(600);
 
 /// The limits of a container's time.
 #[derive(Debug, Default)]
@@ -28,8 +30,8 @@ pub(super) struct Fence {
     file: PathBuf,
     /// A signal that is due if no daemon returns, with its time.
     signal: Option<(i32, Duration)>,
-    /// That signal was sent.
-    pub(super) has_signalled: bool,
+    /// Time at which that signal was sent.
+    signalled: Option<Duration>,
     /// End of the time in which the daemon reads the files.
     hold: Option<Duration>,
     /// The container is also paused for another reason, so the shim does not resume it.
@@ -80,8 +82,13 @@ impl Fence {
     /// Returns the signal of [`signal_at`](Self::signal_at) once, when it is due.
     pub(super) fn take_signal(&mut self) -> Option<i32> {
         let (signal, _) = self.signal.take_if(|(_, at)| *at <= uptime())?;
-        self.has_signalled = true;
+        self.signalled = Some(uptime());
         Some(signal)
+    }
+
+    /// True if that signal is the likely cause of an exit. A program may also have ignored it.
+    pub(super) fn has_signalled(&self) -> bool {
+        self.signalled.is_some_and(|time| uptime() < time + STOPPING)
     }
 
     /// Freezes or resumes the container, according to the time. Must not be called before its program runs.

@@ -493,7 +493,7 @@ impl ShimServer {
     /// Ends the shim after its container: cleans up, stores the exit code and notifies the clients.
     fn end(mut self) {
         let cgroup = self.config.spec["linux"]["cgroupsPath"].as_str().unwrap_or_default().to_owned();
-        let exit = Exit { is_interrupted: self.fence.has_signalled, ..exit_of(&self.init, cgroup::oom_killed(&cgroup)) };
+        let exit = Exit { is_interrupted: self.fence.has_signalled(), ..exit_of(&self.init, cgroup::oom_killed(&cgroup)) };
         if let Some(log) = &mut self.log {
             log.finish();
         }

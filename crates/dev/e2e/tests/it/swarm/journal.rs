@@ -239,6 +239,35 @@ fn directory_is_mounted_while_its_stack_runs_and_has_the_changes_of_its_host() {
     bed.await_text("worker1", "skep service exec shop_db cat /data/note", "from the host");
 }
 
+#[test]
+fn mount_in_a_directory_stops_its_failover_before_a_task_can_write_to_it() {
+    needs!();
+    let Some(image) = images::busybox() else { return skip("needs the static busybox") };
+    let bed = Testbed::swarm_with_defaults(2, 1);
+    bed.load(images::archive(&image, "busybox:latest"));
+    let project = tempfile::tempdir().expect("a directory");
+    let inner = project.path().join("data/inner");
+    let file = "services: {db: {image: busybox, command: sleep 9999, stop_grace_period: 0s, volumes: [./data:/data], \
+                labels: {skep.volume.copies: '2'}}}";
+    fs::write(project.path().join("compose.yaml"), file).and_then(|()| fs::create_dir_all(&inner)).expect("written");
+    let run = |line: &str| bed.sh("manager", &format!("cd {} && {line}", project.path().display()));
+    let _ = run("skep up -p shop").ok();
+    bed.await_text("manager", "skep why shop_db", "is up to date, with every commit");
+
+    rustix::mount::mount("tmpfs", &inner, "tmpfs", rustix::mount::MountFlags::empty(), None).expect("mounted");
+    let _ = run("skep service update --force shop_db && skep service exec shop_db touch /data/inner/row").ok();
+    assert!(inner.join("row").exists());
+    assert!(run("skep why shop_db").out.contains("does not take over"));
+    let cause = format!("another file system is mounted at {}", inner.display());
+    bed.await_text("manager", "skep why shop_db", &cause);
+    assert!(run("skep volume move $(skep volume ls -q) worker1 2>&1").out.contains(&cause));
+
+    rustix::mount::unmount(&inner, rustix::mount::UnmountFlags::DETACH).expect("unmounted");
+    bed.await_text("manager", "skep why shop_db", "still has a file system that was mounted in volume");
+    let _ = run("skep service update --force shop_db").ok();
+    bed.await_text("manager", "skep why shop_db", "is up to date, with every commit");
+}
+
 /// Two services that share a volume, one with its own, and one that gets its label later.
 const SHOP: &str = "x-all: &all {image: busybox, command: sleep 9999, stop_grace_period: 0s}
 services:
