@@ -4,6 +4,7 @@
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, poll};
 use skep_types::JournalId;
@@ -15,6 +16,8 @@ use crate::{JournalCopy, invalid};
 
 /// Size of the buffer in bytes, until a larger frame arrives. All barriers in it share one sync.
 const BUFFER: usize = 256 << 10;
+/// Time after which frames get an answer without a barrier. On a slow link, the primary would give up before the next one arrives.
+const PROGRESS: Duration = Duration::from_secs(1);
 
 /// Reads until the buffer is full, or no more bytes have arrived. Returns their number.
 ///
@@ -63,7 +66,7 @@ struct Addressed {
 /// The reason for the end.
 pub fn receive(stream: &mut dyn JournalStream, find: &dyn Fn(JournalId) -> Option<Arc<JournalCopy>>) -> io::Result<()> {
     let (mut buffer, mut filled) = (vec![0; BUFFER], 0);
-    let mut journals: Vec<Addressed> = Vec::new();
+    let (mut journals, mut answered) = (Vec::<Addressed>::new(), Instant::now());
     loop {
         filled += read_available(stream, &mut buffer[filled..])?;
         let is_drained = filled < buffer.len();
@@ -81,7 +84,9 @@ pub fn receive(stream: &mut dyn JournalStream, find: &dyn Fn(JournalId) -> Optio
         }
         // A commit must not be acknowledged while an earlier change of another volume could still be lost with this process.
         journals.iter().flat_map(|journal| &journal.copy).for_each(|copy| copy.write());
-        for journal in journals.drain(..).filter(|journal| journal.has_barrier) {
+        let is_due = answered.elapsed() >= PROGRESS;
+        for journal in journals.drain(..).filter(|journal| journal.has_barrier || is_due) {
+            answered = Instant::now();
             send(stream, Answer::new(journal.id, journal.copy.and_then(|copy| copy.sync())).as_bytes())?;
         }
         let (next, used) = (Head::of(rest).map_or(0, |head| head.length()), filled - rest.len());

@@ -28,6 +28,8 @@ const RETRY: Duration = Duration::from_millis(50);
 const SLOW_RETRY: Duration = Duration::from_millis(500);
 /// Time without an answer after which the connection is replaced. The other host may have lost its power.
 const SILENCE: Duration = Duration::from_secs(5);
+/// That time doubles up to this one until the standby has caught up, because a single frame may take longer.
+const MAX_SILENCE: Duration = Duration::from_secs(80);
 
 /// The sending side of the connection.
 #[derive(Default)]
@@ -97,6 +99,8 @@ struct Connection<'a> {
     socket: Option<(OwnedFd, Duration)>,
     /// Time of the next attempt to connect.
     retry: Duration,
+    /// The present value for [`SILENCE`].
+    patience: Duration,
     /// The last time at which a journal had a backlog.
     active: Duration,
     /// The bytes of an incomplete answer.
@@ -105,8 +109,16 @@ struct Connection<'a> {
 
 /// Runs until the link has no journals.
 pub(super) fn run(link: &Arc<Link>, dial: Dial) {
-    let mut own =
-        Connection { link, dial, dialing: None, socket: None, retry: Duration::ZERO, active: uptime(), received: Vec::new() };
+    let mut own = Connection {
+        link,
+        dial,
+        dialing: None,
+        socket: None,
+        retry: Duration::ZERO,
+        patience: SILENCE,
+        active: uptime(),
+        received: Vec::new(),
+    };
     while let Some((silence, is_asleep)) = own.tick() {
         let result = if own.socket.is_some() { own.check(silence) } else { own.connect(is_asleep) };
         if let Err(error) = result.and_then(|()| own.wait(is_asleep)) {
@@ -131,6 +143,9 @@ impl Connection<'_> {
         }
         for id in due {
             queue.barrier(id, now);
+        }
+        if self.active < now {
+            self.patience = SILENCE;
         }
         queue.is_asleep = now >= self.active + IDLE;
         Some((silence?, queue.is_asleep))
@@ -157,7 +172,8 @@ impl Connection<'_> {
     /// Sends frames, and fails if the connection does not work.
     fn check(&mut self, silence: Duration) -> io::Result<()> {
         self.link.try_send();
-        if silence >= SILENCE && self.socket.as_ref().is_some_and(|(_, opened)| uptime() >= *opened + SILENCE) {
+        if silence >= self.patience && self.socket.as_ref().is_some_and(|(_, opened)| uptime() >= *opened + self.patience) {
+            self.patience = MAX_SILENCE.min(2 * self.patience);
             return Err(io::Error::new(ErrorKind::TimedOut, "the standby does not answer"));
         }
         lock(&self.link.wire).error.take().map_or(Ok(()), Err)
