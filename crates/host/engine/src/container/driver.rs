@@ -445,7 +445,8 @@ impl ContainerDriver {
     async fn kill(&mut self) {
         let before = std::mem::replace(&mut self.delays, self.engine.volume_delays(&self.container.info()));
         let delay = self.delays.iter().zip(before).map(|(total, before)| total.saturating_sub(before)).max();
-        self.lifecycle.postpone_kill(delay.unwrap_or_default());
+        // Without a lease, neither its standby nor a manager answers, so more time would not help.
+        self.lifecycle.postpone_kill(delay.filter(|_delay| !self.engine.is_fenced(&self.container)).unwrap_or_default());
         if self.lifecycle.next(self.now()) != LifecycleStep::Kill {
             return;
         }

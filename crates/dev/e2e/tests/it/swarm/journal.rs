@@ -189,6 +189,19 @@ fn task_outlives_daemons_the_file_server_and_its_standby() {
 }
 
 #[test]
+fn task_that_waits_for_a_standby_in_vain_gets_no_more_time_to_stop() {
+    needs!();
+    let Some(db) = Writer::start("-l skep.volume.copies=2") else { return skip("needs the static busybox") };
+    let [first, second] = db.await_sync();
+    let container = db.await_running("manager", "db", 1).remove(0).container;
+    db.await_commits(first);
+    db.cut("manager");
+    db.cut(second);
+    // Ten grace periods would exceed the time limit of a command in a test.
+    let _ = db.skep(first, &["stop", "-t", "35", &container]).ok();
+}
+
+#[test]
 fn volume_in_use_needs_consent_until_its_restart() {
     needs!();
     let Some(db) = Writer::start("") else { return skip("needs the static busybox") };
