@@ -542,8 +542,9 @@ impl Model {
             }
             self.tick()?;
         }
-        self.heal();
         while self.now < FAULTS + CALM {
+            // A daemon may still end when the grant of its last lease arrives.
+            self.heal();
             self.tick()?;
         }
         match self.hosts[self.primary()].writes(self.now) && self.record.step == StandbyStep::Current {
