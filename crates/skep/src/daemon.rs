@@ -446,6 +446,10 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
     tracing::info!("received {name}: stopping the daemon {outcome}");
     moves.standbys.withdraw().await;
     if with_containers || with_host {
+        tokio::select! {
+            () = moves.standbys.step_down() => {}
+            never = notify::ask_for_time() => match never {},
+        }
         cluster.withdraw().await;
         cluster.node.announce_stop(DaemonStop::WithContainers).await;
     } else {

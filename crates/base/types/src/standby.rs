@@ -285,6 +285,9 @@ pub struct StandbyReport {
     /// For the primary: its volumes, while it has no lease. Their containers are frozen.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub frozen: Vec<String>,
+    /// For the primary: its host is about to shut down or leave, and waits for a planned handover.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_leaving: bool,
     /// For the node with the copy: the last pass did not fit on its disk.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lacks_space: bool,
@@ -302,6 +305,14 @@ pub struct StandbyReport {
     pub has_changes: bool,
     /// The reason why the node cannot do its work.
     pub error: Option<String>,
+}
+
+impl StandbyReport {
+    /// True if the node waits for the leader.
+    #[must_use]
+    pub fn needs_decision(&self) -> bool {
+        self.request.is_some() || self.is_leaving
+    }
 }
 
 /// Response to a heartbeat.

@@ -126,7 +126,7 @@ fn note(
         return false;
     };
     silent.remove(&node);
-    let has_request = reports.iter().any(|report| report.request.is_some());
+    let has_request = reports.iter().any(StandbyReport::needs_decision);
     clients.insert(node, client);
     shared.standbys.lock().insert(node, reports);
     has_request

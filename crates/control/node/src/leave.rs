@@ -55,6 +55,10 @@ pub(crate) async fn leave(shared: &Arc<NodeContext>, force: bool) -> Result<(), 
     }
     // The files of a clone or of a removed node must not reach a standby.
     let is_member = slot.is_some() && view.state == LocalState::Active;
+    let volumes = shared.executor.volumes().filter(|_volumes| is_member);
+    if let Some(volumes) = &volumes {
+        volumes.step_down().await;
+    }
     if let Some(r) = slot.take() {
         r.agent.leave().await;
         shared.set_view(|v| v.manager = None);
@@ -69,7 +73,7 @@ pub(crate) async fn leave(shared: &Arc<NodeContext>, force: bool) -> Result<(), 
     shared.files.wipe().map_err(|e| internal("empty swarm directory", e))?;
     shared.set_view(|v| *v = MembershipView::default());
     let errors = remove_tasks(shared).await;
-    if let Some(volumes) = shared.executor.volumes().filter(|_volumes| is_member) {
+    if let Some(volumes) = volumes {
         volumes.hand_over().await;
     }
     remove_networks(shared, errors).await

@@ -95,7 +95,7 @@ pub fn is_calm(store: &Store, reports: &StandbyReports) -> bool {
         store.node(node).is_some_and(|node| node.state == NodeState::Ready)
             && report.is_some_and(|report| {
                 report.version == standby.version
-                    && report.request.is_none()
+                    && !report.needs_decision()
                     && report.error.is_none()
                     && (node != standby.node
                         || (&report.changed, report.has_changes) == (&standby.changed, standby.has_changes))
@@ -168,11 +168,12 @@ pub fn unanswered(store: &Store, node: NodeId) -> Vec<StandbyReport> {
 
 /// Returns the state of a primary with this report. One that neither its peers nor the leader reach cannot hand over its last changes.
 fn reported_state(store: &Store, standby: &Standby, report: Option<&StandbyReport>, now: Time) -> PrimaryState {
-    let is_cut_off = store.node(standby.primary).is_some_and(|node| node.underlay.is_cut_off);
+    let Some(node) = store.node(standby.primary) else { return PrimaryState::Lost };
     // Versions begin with 1, so only `unanswered` and a node that cannot follow its order give none.
     let is_silent = report.is_some_and(|report| report.version == 0);
     match primary_state(store, standby, now) {
-        PrimaryState::Leaving if is_cut_off && is_silent => PrimaryState::Lost,
+        PrimaryState::Leaving if node.underlay.is_cut_off && is_silent => PrimaryState::Lost,
+        PrimaryState::Ready if report.is_some_and(|report| report.is_leaving) && !is_returning(node) => PrimaryState::Leaving,
         state => state,
     }
 }

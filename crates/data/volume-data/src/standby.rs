@@ -264,6 +264,12 @@ impl Standbys {
         self.follow(StandbyOrders { ended, ..StandbyOrders::default() }).await;
     }
 
+    /// Lets the standbys take over as in a drain, if they can, because this host is about to stop its containers.
+    pub async fn step_down(&self) {
+        let all = self.primaries();
+        join_all(all.iter().map(|primary| primary.step_down())).await;
+    }
+
     /// Sends all changes to each standby before the daemon ends, so that a takeover loses nothing. Containers that still run are frozen
     /// until the next daemon gets a lease. If their copy fails, they keep running, and their standby does not take over: that needs the
     /// connection to the managers.

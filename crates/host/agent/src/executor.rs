@@ -122,6 +122,8 @@ pub trait MovingVolumes: Send + Sync + 'static {
     fn receive_journals(&self, from: NodeId, stream: Box<dyn skep_types::journal::JournalStream>);
     /// True if this host has a part in a standby.
     fn has_standbys(&self) -> bool;
+    /// Lets the standbys take over as in a drain, if they can.
+    async fn step_down(&self);
     /// Sends the last changes to the standbys, after the containers have stopped.
     async fn hand_over(&self);
     /// Ends all standbys, because this host has left its swarm.
@@ -197,8 +199,8 @@ pub trait Executor: Send + Sync + 'static {
         std::future::pending::<()>().await;
     }
 
-    /// Stops the container: sends its stop signal, then SIGKILL after `grace`. Succeeds if the container is not running
-    /// or does not exist.
+    /// Stops the container: sends its stop signal, then SIGKILL after `grace`, or after its own period if that is longer. Succeeds if the
+    /// container is not running or does not exist.
     ///
     /// # Errors
     /// Returns [`ExecError`] on failure. The agent retries.

@@ -502,7 +502,7 @@ impl Executor for TaskRunner {
 
     async fn shutdown(&self, task: TaskId, grace: Duration) -> Result<(), ExecError> {
         let Some(info) = self.find_created(task).await else { return Ok(()) };
-        let seconds = i64::try_from(grace.as_secs()).unwrap_or(i64::MAX);
+        let seconds = i64::try_from(grace.as_secs()).unwrap_or(i64::MAX).max(info.config.stop_timeout.unwrap_or(0));
         match self.engine.stop(&info.id, seconds).await {
             Ok(()) => {}
             Err(e) if e.code == Code::NotModified || is_missing(&e) => {}

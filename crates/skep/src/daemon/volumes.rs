@@ -48,6 +48,10 @@ impl MovingVolumes for HostedVolumes {
         !self.0.standbys.is_empty()
     }
 
+    async fn step_down(&self) {
+        self.0.standbys.step_down().await;
+    }
+
     async fn hand_over(&self) {
         self.0.standbys.hand_over(false).await;
     }

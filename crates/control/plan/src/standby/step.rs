@@ -23,8 +23,8 @@ pub(super) const COMMON_START: Duration = Duration::from_secs(90);
 pub enum PrimaryState {
     /// It has a session with a manager.
     Ready,
-    /// It has a session, but is drained or cut off, constraints exclude it, or the volumes return to their directories. The standby
-    /// takes over with all changes, or not at all.
+    /// It has a session, but is drained, cut off or about to go, constraints exclude it, or the volumes return to their directories.
+    /// The standby takes over with all changes, or not at all.
     Leaving,
     /// It or its files are lost, so its task must run elsewhere.
     Lost,

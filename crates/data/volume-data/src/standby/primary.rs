@@ -43,6 +43,8 @@ struct State {
     uncopied: BTreeSet<String>,
     /// The standby is idle, and its copy has the last changes. So the volumes need no mounts.
     is_at_rest: bool,
+    /// The host is about to go. The last time at which the leader was seen to work on the handover.
+    leaving: Option<Duration>,
     /// Each container has a lease.
     is_enforced: bool,
     /// The reasons why containers get no lease, and why copies fail.
@@ -85,6 +87,7 @@ impl Primary {
             journal,
             uncopied,
             is_at_rest,
+            leaving: None,
             is_enforced: false,
             errors,
             link: None,
@@ -191,6 +194,9 @@ impl Primary {
     pub(super) fn report(&self) -> StandbyReport {
         let mut state = lock(&self.state);
         self.check_journal(&mut state);
+        if state.stored.duty.standby.handover.is_some() && state.stored.duty.standby.error.is_none() {
+            state.leaving = state.leaving.map(|_earlier| self.now());
+        }
         let (version, volumes) = (state.lease.version(), &self.around.engine.volumes);
         let is_unmounted = |name: &&String| state.stored.duty.journal_group.is_some() && !volumes.is_mounted(name);
         let unmounted = Vec::from_iter(self.volumes.iter().filter(is_unmounted));
@@ -205,6 +211,7 @@ impl Primary {
             id: self.id,
             version,
             request,
+            is_leaving: state.leaving.is_some(),
             synchronous: state.stored.journal.as_ref().map(|mark| mark.volumes.clone()).unwrap_or_default(),
             periodic: unmounted.into_iter().filter_map(periodic).collect(),
             frozen: if state.lease.has_expired(self.now()) { self.volumes.clone() } else { Vec::new() },
@@ -312,6 +319,22 @@ impl Primary {
         self.store(|stored| (stored.promised, stored.journal) = (version, journal))?;
         self.change(|state| state.lease.promise(version));
         Ok(())
+    }
+
+    /// Requests a planned handover, and waits while the managers work on it. Once they see the host go, its lease would end before its
+    /// containers have saved their state.
+    pub(super) async fn step_down(&self) {
+        let is_used = self.volumes.iter().any(|name| self.is_used(name));
+        let may_go_on = |state: &State| {
+            !state.has_ended
+                && state.stored.duty.standby.step != StandbyStep::Outdated
+                && state.leaving.is_some_and(|seen| self.now() < seen + LEASE)
+        };
+        lock(&self.state).leaving = is_used.then(|| self.now());
+        while may_go_on(&lock(&self.state)) {
+            tokio::time::sleep(POLL).await;
+        }
+        lock(&self.state).leaving = None;
     }
 
     /// Prepares the end of the daemon. The leader may end the standby meanwhile, after which no copy is sent and no request is answered.

@@ -245,6 +245,7 @@ impl Lies<'_> {
                 has_changes: false,
                 unheard: None,
                 lacks_space: self.rng.chance(100),
+                is_leaving: self.rng.chance(100),
                 changed: None,
                 frozen: store.volumes().map(|record| record.claim.name.clone()).collect(),
                 id,

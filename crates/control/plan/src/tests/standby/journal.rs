@@ -106,3 +106,19 @@ fn later_failovers_keep_the_time_at_which_the_files_have_left_a_node() {
     let moved = record.next(first, record.claim.files, w.now).next(record.holder, record.claim.files, later);
     assert_eq!(moved.next(expected[1].0, record.claim.files, later.after(Duration::from_secs(60))).left_at(first), later);
 }
+
+#[test]
+fn primary_that_is_about_to_go_hands_over_unless_it_will_return() {
+    for will_return in [false, true] {
+        let mut w = Testbed::in_sync();
+        let primary = w.standby().primary;
+        if will_return {
+            w.node(primary.0, |node| {
+                node.spec.availability = Availability::Drain;
+                node.spec.labels.insert("skep.drain".into(), "return".into());
+            });
+        }
+        w.reports(primary, StandbyReport { is_leaving: true, synchronous: vec!["pg".into()], ..StandbyReport::default() });
+        assert_eq!((w.standby().step, w.standby().handover.is_some()), (StandbyStep::Current, !will_return));
+    }
+}

@@ -369,6 +369,28 @@ fn task_gets_more_time_than_its_lease_to_stop_for_a_drain_and_a_return() {
     }
 }
 
+#[test]
+fn task_keeps_its_grace_period_when_its_host_shuts_down_or_leaves() {
+    needs!();
+    let Some(image) = images::busybox() else { return skip("needs the static busybox") };
+    let db = Writer(Testbed::swarm_with_defaults(3, 1));
+    db.load(images::archive(&image, "busybox:latest"));
+    let program = "trap 'sleep 12; printf x >> /a/stops; exit' TERM; touch /began; sleep 9999 & wait";
+    let line = "service create -q --name db -l skep.volume.copies=2 --stop-grace-period 1m --constraint node.role==worker \
+                --mount src=a,dst=/a busybox sh -c";
+    let _ = db.skep("manager", &line.split(' ').chain([program]).collect::<Vec<_>>()).ok();
+    let [first, second] = db.await_standby("current", &["a"]);
+    let await_stops = |stops| db.await_text("manager", "skep service exec db cat /began /a/stops && echo .", stops);
+    crate::swarm::unit::daemon_of_a_host_that_goes_down(&db, first);
+    assert_eq!(db.await_standby("current", &["a"]), [first, second]);
+    db.stop_daemon(first);
+    await_stops("x.");
+    db.start_daemon(first);
+    assert_eq!(db.await_standby("current", &["a"]), [second, first]);
+    let _ = db.skep(second, &["swarm", "leave"]).ok();
+    await_stops("xx.");
+}
+
 /// Starts a task that writes a file at its stop signal, and then ends with success.
 fn start_saver() -> Option<Writer> {
     let image = images::busybox()?;
