@@ -171,9 +171,10 @@ fn reported_state(store: &Store, standby: &Standby, report: Option<&StandbyRepor
     let Some(node) = store.node(standby.primary) else { return PrimaryState::Lost };
     // Versions begin with 1, so only `unanswered` and a node that cannot follow its order give none.
     let is_silent = report.is_some_and(|report| report.version == 0);
+    let steps_down = report.is_some_and(|report| report.is_leaving) && !is_returning(node) && !ends_quorum(store, node);
     match primary_state(store, standby, now) {
         PrimaryState::Leaving if node.underlay.is_cut_off && is_silent => PrimaryState::Lost,
-        PrimaryState::Ready if report.is_some_and(|report| report.is_leaving) && !is_returning(node) => PrimaryState::Leaving,
+        PrimaryState::Ready if steps_down => PrimaryState::Leaving,
         state => state,
     }
 }

@@ -194,6 +194,8 @@ impl Primary {
     pub(super) fn report(&self) -> StandbyReport {
         let mut state = lock(&self.state);
         self.check_journal(&mut state);
+        // The caller of `step_down` may have gone away.
+        state.leaving.take_if(|seen| self.now() >= *seen + LEASE);
         if state.stored.duty.standby.handover.is_some() && state.stored.duty.standby.error.is_none() {
             state.leaving = state.leaving.map(|_earlier| self.now());
         }
@@ -334,7 +336,6 @@ impl Primary {
         while may_go_on(&lock(&self.state)) {
             tokio::time::sleep(POLL).await;
         }
-        lock(&self.state).leaving = None;
     }
 
     /// Prepares the end of the daemon. The leader may end the standby meanwhile, after which no copy is sent and no request is answered.

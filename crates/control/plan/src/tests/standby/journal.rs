@@ -108,10 +108,13 @@ fn later_failovers_keep_the_time_at_which_the_files_have_left_a_node() {
 }
 
 #[test]
-fn primary_that_is_about_to_go_hands_over_unless_it_will_return() {
-    for will_return in [false, true] {
+fn primary_that_is_about_to_go_hands_over_unless_it_will_return_or_is_the_only_manager() {
+    for (will_return, is_manager) in [(false, false), (true, false), (false, true)] {
         let mut w = Testbed::in_sync();
         let primary = w.standby().primary;
+        if is_manager {
+            w.node(primary.0, |node| node.role = skep_types::spec::Role::Manager);
+        }
         if will_return {
             w.node(primary.0, |node| {
                 node.spec.availability = Availability::Drain;
@@ -119,6 +122,6 @@ fn primary_that_is_about_to_go_hands_over_unless_it_will_return() {
             });
         }
         w.reports(primary, StandbyReport { is_leaving: true, synchronous: vec!["pg".into()], ..StandbyReport::default() });
-        assert_eq!((w.standby().step, w.standby().handover.is_some()), (StandbyStep::Current, !will_return));
+        assert_eq!((w.standby().step, w.standby().handover.is_some()), (StandbyStep::Current, !will_return && !is_manager));
     }
 }
