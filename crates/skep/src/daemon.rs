@@ -444,34 +444,32 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
     let with_host = is_host_shutting_down().await;
     let outcome = if with_containers || with_host { "and the containers" } else { "while containers keep running" };
     tracing::info!("received {name}: stopping the daemon {outcome}");
-    moves.standbys.withdraw().await;
-    if with_containers || with_host {
-        tokio::select! {
-            () = moves.standbys.step_down() => {}
-            never = notify::ask_for_time() => match never {},
+    let stop = async {
+        moves.standbys.withdraw().await;
+        if with_containers || with_host {
+            moves.standbys.step_down().await;
+            cluster.withdraw().await;
+            cluster.node.announce_stop(DaemonStop::WithContainers).await;
+        } else {
+            moves.standbys.hand_over(true).await;
+            cluster.node.announce_stop(DaemonStop::KeepsContainers).await;
         }
-        cluster.withdraw().await;
-        cluster.node.announce_stop(DaemonStop::WithContainers).await;
-    } else {
-        moves.standbys.hand_over(true).await;
-        cluster.node.announce_stop(DaemonStop::KeepsContainers).await;
-    }
-    for builds in swarm_builds.iter().chain([&builds]) {
-        builds.close().await;
-    }
-    cluster.stop().await;
-    engine.save_health();
-    if with_containers || with_host {
-        entry.stop().await;
-        let stop = async {
+        for builds in swarm_builds.iter().chain([&builds]) {
+            builds.close().await;
+        }
+        cluster.stop().await;
+        engine.save_health();
+        if with_containers || with_host {
+            entry.stop().await;
             engine.shut_down(live.get().shutdown_timeout).await;
             moves.standbys.hand_over(false).await;
             engine.unmount_all().await;
-        };
-        tokio::select! {
-            () = stop => {}
-            never = notify::ask_for_time() => match never {},
         }
+    };
+    tokio::select! {
+        () = stop => {}
+        // A daemon that hangs although no container has to stop is better killed.
+        never = notify::ask_for_time(), if with_containers || with_host => match never {},
     }
     for path in sockets.iter().chain(&config.pidfile) {
         // The file may already have been removed.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use skep_types::control::{Code, ControlError, LocalState};
 use skep_types::dataplane::DataPlane;
-use skep_types::spec::{ContainerSpec, Role};
+use skep_types::spec::Role;
 
 use crate::error::{internal, locked_leave, not_in_swarm};
 use crate::node::{MembershipView, NodeContext};
@@ -90,7 +90,7 @@ async fn remove_tasks(shared: &Arc<NodeContext>) -> Vec<String> {
     for o in shared.executor.observe().await {
         let executor = shared.executor.clone();
         stops.spawn(async move {
-            executor.shutdown(o.task, ContainerSpec::GRACE).await?;
+            executor.shutdown(o.task).await?;
             executor.remove(o.task).await
         });
     }

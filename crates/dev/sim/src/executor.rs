@@ -365,7 +365,7 @@ impl Executor for SimExecutor {
         }
     }
 
-    async fn shutdown(&self, task: TaskId, _: Duration) -> Result<(), ExecError> {
+    async fn shutdown(&self, task: TaskId) -> Result<(), ExecError> {
         self.takes(10..300).await;
         let running = self.lock().containers.get(&task).is_some_and(|c| c.state == ObservedState::Running);
         if running {

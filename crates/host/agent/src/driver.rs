@@ -236,7 +236,7 @@ impl Driver {
     async fn stop(&self) -> Result<(), ExecError> {
         let grace = self.assignment.spec.container.grace();
         self.executor.before_stop(&self.assignment, grace.max(ContainerSpec::GRACE)).await;
-        self.executor.shutdown(self.assignment.task.id, grace).await
+        self.executor.shutdown(self.assignment.task.id).await
     }
 
     fn note(&mut self, machine: &Machine) {

@@ -199,12 +199,12 @@ pub trait Executor: Send + Sync + 'static {
         std::future::pending::<()>().await;
     }
 
-    /// Stops the container: sends its stop signal, then SIGKILL after `grace`, or after its own period if that is longer. Succeeds if the
-    /// container is not running or does not exist.
+    /// Stops the container: sends its stop signal, then SIGKILL after its grace period. Succeeds if the container is not running or
+    /// does not exist.
     ///
     /// # Errors
     /// Returns [`ExecError`] on failure. The agent retries.
-    async fn shutdown(&self, task: TaskId, grace: Duration) -> Result<(), ExecError>;
+    async fn shutdown(&self, task: TaskId) -> Result<(), ExecError>;
 
     /// Waits until the clients that have connected to a task have sent their requests. The caller limits the time.
     async fn wait_for_requests(&self, _task: TaskId) {}

@@ -188,7 +188,7 @@ impl Worker {
         let executor = self.executor.clone();
         self.runtime.spawn(async move {
             let remove = async || {
-                executor.shutdown(id, ContainerSpec::GRACE).await?;
+                executor.shutdown(id).await?;
                 executor.remove(id).await
             };
             while let Err(e) = remove().await {

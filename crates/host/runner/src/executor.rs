@@ -27,7 +27,7 @@ use skep_types::load::TaskLoad;
 use skep_types::object::TaskState;
 use skep_types::object::{ContainerStatus, NodeDescription};
 use skep_types::program::is_program;
-use skep_types::spec::{Mount, MountKind, PortConfig, PublishMode};
+use skep_types::spec::{ContainerSpec, Mount, MountKind, PortConfig, PublishMode};
 use skep_types::stamp::{ClaimedFiles, VolumeClaim};
 use skep_types::swarm_host::is_swarm_container;
 use skep_types::sync::lock;
@@ -253,7 +253,7 @@ impl TaskRunner {
 
     /// Stops a task that must get no requests, and returns its error. The task must not end while its container runs.
     async fn reject(&self, assignment: &Assignment, cause: String) -> ExecError {
-        let stopped = self.shutdown(assignment.task.id, assignment.spec.container.grace()).await;
+        let stopped = self.shutdown(assignment.task.id).await;
         stopped.map_or_else(|error| ExecError { temporary: true, ..error }, |()| permanent(cause))
     }
 
@@ -500,9 +500,9 @@ impl Executor for TaskRunner {
         hooks::pre_stop(&*self.engine, assignment, limit).await;
     }
 
-    async fn shutdown(&self, task: TaskId, grace: Duration) -> Result<(), ExecError> {
+    async fn shutdown(&self, task: TaskId) -> Result<(), ExecError> {
         let Some(info) = self.find_created(task).await else { return Ok(()) };
-        let seconds = i64::try_from(grace.as_secs()).unwrap_or(i64::MAX).max(info.config.stop_timeout.unwrap_or(0));
+        let seconds = info.config.stop_timeout.unwrap_or(ContainerSpec::GRACE.as_secs().cast_signed());
         match self.engine.stop(&info.id, seconds).await {
             Ok(()) => {}
             Err(e) if e.code == Code::NotModified || is_missing(&e) => {}

@@ -120,7 +120,7 @@ impl Executor for Host {
             _ => Err(ExecError { temporary: false, message: "No such container".into() }),
         }
     }
-    async fn shutdown(&self, t: TaskId, _: Duration) -> Result<(), ExecError> {
+    async fn shutdown(&self, t: TaskId) -> Result<(), ExecError> {
         self.containers.send_modify(|c| {
             if let Some(s) = c.get_mut(&t) {
                 *s = State::Exited(143);

@@ -43,8 +43,8 @@ struct State {
     uncopied: BTreeSet<String>,
     /// The standby is idle, and its copy has the last changes. So the volumes need no mounts.
     is_at_rest: bool,
-    /// The host is about to go. The last time at which the leader was seen to work on the handover.
-    leaving: Option<Duration>,
+    /// Until then, the host is about to go. The time is extended while the leader is seen to work on the handover.
+    leaving_until: Duration,
     /// Each container has a lease.
     is_enforced: bool,
     /// The reasons why containers get no lease, and why copies fail.
@@ -87,7 +87,7 @@ impl Primary {
             journal,
             uncopied,
             is_at_rest,
-            leaving: None,
+            leaving_until: Duration::ZERO,
             is_enforced: false,
             errors,
             link: None,
@@ -191,13 +191,16 @@ impl Primary {
         !self.around.engine.writers(std::slice::from_ref(volume)).is_empty()
     }
 
+    fn is_leaving(&self, state: &State) -> bool {
+        self.now() < state.leaving_until
+    }
+
     pub(super) fn report(&self) -> StandbyReport {
         let mut state = lock(&self.state);
         self.check_journal(&mut state);
-        // The caller of `step_down` may have gone away.
-        state.leaving.take_if(|seen| self.now() >= *seen + LEASE);
-        if state.stored.duty.standby.handover.is_some() && state.stored.duty.standby.error.is_none() {
-            state.leaving = state.leaving.map(|_earlier| self.now());
+        let is_leaving = self.is_leaving(&state);
+        if is_leaving && state.stored.duty.standby.handover.is_some() && state.stored.duty.standby.error.is_none() {
+            state.leaving_until = self.now() + LEASE;
         }
         let (version, volumes) = (state.lease.version(), &self.around.engine.volumes);
         let is_unmounted = |name: &&String| state.stored.duty.journal_group.is_some() && !volumes.is_mounted(name);
@@ -213,7 +216,7 @@ impl Primary {
             id: self.id,
             version,
             request,
-            is_leaving: state.leaving.is_some(),
+            is_leaving,
             synchronous: state.stored.journal.as_ref().map(|mark| mark.volumes.clone()).unwrap_or_default(),
             periodic: unmounted.into_iter().filter_map(periodic).collect(),
             frozen: if state.lease.has_expired(self.now()) { self.volumes.clone() } else { Vec::new() },
@@ -326,13 +329,13 @@ impl Primary {
     /// Requests a planned handover, and waits while the managers work on it. Once they see the host go, its lease would end before its
     /// containers have saved their state.
     pub(super) async fn step_down(&self) {
-        let is_used = self.volumes.iter().any(|name| self.is_used(name));
+        if !self.volumes.iter().any(|name| self.is_used(name)) {
+            return;
+        }
         let may_go_on = |state: &State| {
-            !state.has_ended
-                && state.stored.duty.standby.step != StandbyStep::Outdated
-                && state.leaving.is_some_and(|seen| self.now() < seen + LEASE)
+            !state.has_ended && state.stored.duty.standby.step != StandbyStep::Outdated && self.is_leaving(state)
         };
-        lock(&self.state).leaving = is_used.then(|| self.now());
+        lock(&self.state).leaving_until = self.now() + LEASE;
         while may_go_on(&lock(&self.state)) {
             tokio::time::sleep(POLL).await;
         }

@@ -158,7 +158,7 @@ impl Executor for SlowHost {
         unused()
     }
 
-    async fn shutdown(&self, _: TaskId, _: Duration) -> Result<(), ExecError> {
+    async fn shutdown(&self, _: TaskId) -> Result<(), ExecError> {
         tokio::time::sleep(self.delay).await;
         Ok(())
     }

@@ -232,7 +232,7 @@ async fn repeated_calls_use_the_same_container() {
     runner.start(&given, &[]).await.expect("already running");
     runner.remove(given.task.id).await.expect("removed");
     runner.remove(given.task.id).await.expect("already removed");
-    runner.shutdown(given.task.id, WORK).await.expect("there is nothing to stop");
+    runner.shutdown(given.task.id).await.expect("there is nothing to stop");
     assert!(host.containers().is_empty());
     assert!(!runner.start(&given, &[]).await.expect_err("the container is gone").temporary);
 }

@@ -372,15 +372,10 @@ fn task_gets_more_time_than_its_lease_to_stop_for_a_drain_and_a_return() {
 #[test]
 fn task_keeps_its_grace_period_when_its_host_shuts_down_or_leaves() {
     needs!();
-    let Some(image) = images::busybox() else { return skip("needs the static busybox") };
-    let db = Writer(Testbed::swarm_with_defaults(3, 1));
-    db.load(images::archive(&image, "busybox:latest"));
-    let program = "trap 'sleep 12; printf x >> /a/stops; exit' TERM; touch /began; sleep 9999 & wait";
-    let line = "service create -q --name db -l skep.volume.copies=2 --stop-grace-period 1m --constraint node.role==worker \
-                --mount src=a,dst=/a busybox sh -c";
-    let _ = db.skep("manager", &line.split(' ').chain([program]).collect::<Vec<_>>()).ok();
+    let program = "trap 'sleep 12; printf x >> /a/stops; exit' TERM; sleep 9999 & wait";
+    let Some(db) = start_program("--stop-grace-period 1m", program) else { return skip("needs the static busybox") };
     let [first, second] = db.await_standby("current", &["a"]);
-    let await_stops = |stops| db.await_text("manager", "skep service exec db cat /began /a/stops && echo .", stops);
+    let await_stops = |stops| db.await_text("manager", "skep service exec db cat /a/stops && echo .", stops);
     crate::swarm::unit::daemon_of_a_host_that_goes_down(&db, first);
     assert_eq!(db.await_standby("current", &["a"]), [first, second]);
     db.stop_daemon(first);
@@ -391,16 +386,22 @@ fn task_keeps_its_grace_period_when_its_host_shuts_down_or_leaves() {
     await_stops("xx.");
 }
 
-/// Starts a task that writes a file at its stop signal, and then ends with success.
-fn start_saver() -> Option<Writer> {
+/// Starts a program of the shell on a worker, with a protected volume in `/a`.
+fn start_program(options: &str, program: &str) -> Option<Writer> {
     let image = images::busybox()?;
     let db = Writer(Testbed::swarm_with_defaults(3, 1));
     db.load(images::archive(&image, "busybox:latest"));
-    let program = "trap 'sleep 1; echo saved > /a/dump; exit' USR1; n=0; while sleep 0.5; do echo $((n+=1)); done & wait";
-    let line = "service create -q --name db -l skep.volume.copies=2 --stop-signal USR1 --constraint node.role==worker --mount src=a,dst=/a \
-                --restart-condition on-failure busybox sh -c";
+    let line = format!(
+        "service create -q --name db -l skep.volume.copies=2 --constraint node.role==worker --mount src=a,dst=/a {options} busybox sh -c"
+    );
     let _ = db.skep("manager", &line.split(' ').chain([program]).collect::<Vec<_>>()).ok();
     Some(db)
+}
+
+/// Starts a task that writes a file at its stop signal, and then ends with success.
+fn start_saver() -> Option<Writer> {
+    let program = "trap 'sleep 1; echo saved > /a/dump; exit' USR1; n=0; while sleep 0.5; do echo $((n+=1)); done & wait";
+    start_program("--stop-signal USR1 --restart-condition on-failure", program)
 }
 
 #[test]

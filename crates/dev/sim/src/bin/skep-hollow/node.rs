@@ -239,7 +239,7 @@ impl Executor for HollowHost {
         Ok(ContainerEvent::Ended(TaskExit::default()))
     }
 
-    async fn shutdown(&self, task: TaskId, _: Duration) -> Result<(), ExecError> {
+    async fn shutdown(&self, task: TaskId) -> Result<(), ExecError> {
         self.remove(task).await
     }
 
