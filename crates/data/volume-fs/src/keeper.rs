@@ -99,16 +99,22 @@ pub(crate) fn keep(dir: &Path) -> io::Result<()> {
     prepare_process("skep-fs-keeper");
     let (mut socket, mut held) = inherit()?;
     let (mut server, mut failures) = (None::<Child>, 0);
+    // The last user of a deleted program frees its blocks. That must not delay the next server.
+    let mut former_program = None;
     loop {
         failures += 1;
         while let Some((key, fd)) = receive(&socket) {
             if key == END {
                 failures = 0;
+                drop(former_program.take());
             }
-            match fd {
+            let replaced = match fd {
                 Some(fd) => held.insert(key, fd),
                 None => held.remove(&key),
             };
+            if key == PROGRAM {
+                former_program = replaced;
+            }
         }
         let status = server.take().map(|mut server| server.wait());
         if !held.contains_key(&PROGRAM) {
