@@ -125,9 +125,10 @@ impl S3Storage {
         if answer.status != StatusCode::OK {
             return Err(self.client.refusal(&format!("list {below:?}"), &answer));
         }
-        // Some stores omit the namespace.
-        let root = r#"<ListBucketResult xmlns="http://s3.amazonaws.com/doc/2006-03-01/">"#;
-        let xml = String::from_utf8_lossy(&answer.body).replacen("<ListBucketResult>", root, 1);
+        // Some stores omit the namespace, and Google has another one.
+        let text = String::from_utf8_lossy(&answer.body);
+        let content = text.split_once("<ListBucketResult").and_then(|(_, rest)| rest.split_once('>')).unwrap_or_default().1;
+        let xml = format!(r#"<ListBucketResult xmlns="http://s3.amazonaws.com/doc/2006-03-01/">{content}"#);
         // The parser accepts a list that is cut off.
         if !xml.trim_end().ends_with("</ListBucketResult>") {
             return Err(io::Error::other(format!("list {below:?}: the answer is not a list of objects: check the endpoint")));
