@@ -20,7 +20,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("wire", &["types", "msgpack", "pki", "tls"]),
     ("entry", &["tls", "types", "msgpack"]),
     ("archive", &[]),
-    ("backup", &["units", "archive"]),
+    ("backup", &["types", "units", "archive"]),
     ("dockerfile", &["types", "units"]),
     ("explain", &["own-api", "options", "units", "types", "plan"]),
     ("build", &["types", "units", "archive", "dockerfile", "engine-api", "host-api", "image"]),

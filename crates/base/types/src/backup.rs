@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use skep_units::key_file::KeyFile;
 
 use crate::schedule::{NextRun, OffsetChange};
+use crate::volume_history::History;
 use crate::{MoveId, NodeId, Secret, Time};
 
 /// Start of a value of the label `skep.backup.to` that names a node.
@@ -75,6 +76,19 @@ pub struct BackupItem {
     /// The latest check that has read all backups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub check: Option<BackupCheck>,
+    /// The history that continues the latest backup, as long as its node records it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<History>,
+    /// Number of backups in a row that the history has needed, and after which it has not lasted.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub history_attempts: u32,
+    /// The target lacks the changes since the time of this failure.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history_failure: Option<BackupFailure>,
+}
+
+fn is_zero(number: &u32) -> bool {
+    *number == 0
 }
 
 /// The result of reading all backups of a volume.
@@ -156,6 +170,9 @@ pub struct BackupOrder {
     pub expected: Vec<String>,
     /// Keys for the target.
     pub access: BackupAccess,
+    /// Mounted volumes record their changes after the backup.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_history: bool,
     /// Store the output of a command instead of the volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dump: Option<ContainerCommand>,

@@ -94,6 +94,7 @@ pub mod usage;
 pub mod userns;
 pub mod volume;
 pub mod volume_call;
+pub mod volume_history;
 pub mod volume_names;
 pub mod volume_record;
 pub mod volume_set;

@@ -1,5 +1,6 @@
 //! Volumes that move to another node together with their task: the state of a move, and the managers' orders for the two nodes.
 
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
@@ -7,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::backup::BackupOrder;
 use crate::image::ImagePin;
 use crate::standby::{StandbyOrders, StandbyReport};
-use crate::stored_backup::{BackupInfo, FetchOrder, Reading, StoredBackup};
+use crate::stored_backup::{BackupInfo, FetchOrder, ListedFile, Reading, StoredBackup};
+use crate::volume_history::{HistoryOrder, HistoryReport};
 use crate::{MoveId, NodeId, ServiceId, Time};
 
 /// Step of a move. Until [`MoveStep::Switched`], only the files of the source count, and from then on only those of the target.
@@ -203,6 +205,10 @@ pub enum VolumeAction {
     },
     /// Follow the orders for all standbys of the node. They name their own ids and volumes.
     Standbys(Box<StandbyOrders>),
+    /// Keep exactly these histories. They name their own volumes.
+    Histories(Vec<HistoryOrder>),
+    /// Send the changes of the volumes to their target now.
+    FlushHistory,
 }
 
 /// Which passes the source has to make. Each goal includes the previous ones.
@@ -269,12 +275,18 @@ pub struct VolumeReport {
     /// The newest backups in the target, oldest first. Only for a [`Reading`] that lists them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub listed: Vec<BackupInfo>,
-    /// Number of older ones.
+    /// The first entries. Only for [`Reading::Files`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub files: Vec<ListedFile>,
+    /// Number of older backups, or of further entries.
     #[serde(default)]
     pub omitted: u64,
     /// The standbys in which the node has a part. Only for [`VolumeAction::Standbys`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub standbys: Vec<StandbyReport>,
+    /// By volume. Only for [`VolumeAction::Histories`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub histories: BTreeMap<String, HistoryReport>,
     /// The directory of the volume. Only for [`VolumeAction::Adopt`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub directory: Option<crate::directory::DirectoryId>,

@@ -64,6 +64,39 @@ pub struct Stack {
 }
 
 impl Stack {
+    /// Returns the version with a number or an ID, to which a rollback of the stack with this name can return.
+    ///
+    /// # Errors
+    /// There is none, or it has failed.
+    pub fn target(&self, stack: &str, target: &str) -> Result<&StackVersion, String> {
+        let is_it = |version: &&StackVersion| version.started.0.to_string() == target || version.number.to_string() == target;
+        match self.versions.iter().find(is_it) {
+            None => Err(format!("stack {stack} has no deploy {target:?}; see `stack history {stack}`")),
+            Some(found) if found.has_failed() => {
+                Err(format!("deploy {target} of stack {stack} has failed: choose another one from `stack history {stack}`"))
+            }
+            Some(found) => Ok(found),
+        }
+    }
+
+    /// Returns the last instant of a [target](Self::target), or without one, the instant before the latest deploy. A deploy that has failed
+    /// counts, because its migration may have run.
+    ///
+    /// # Errors
+    /// There is no such version, or no later one.
+    pub fn time_of_data(&self, stack: &str, target: &str) -> Result<Time, String> {
+        let mut deploys = self.versions.iter().skip(1).filter(|version| !version.has_same_files);
+        let undone = match target {
+            "" => deploys.next_back(),
+            _ => self.target(stack, target).map(|kept| deploys.find(|version| version.number > kept.number))?,
+        };
+        let none =
+            || format!("stack {stack} has no deploy to take back: choose a time with skep stack restore --at TIME {stack}");
+        // Whole seconds would stand for all of that second.
+        let before = |started: Time| [1, 2].map(|nanos| Time(started.0 - nanos)).into_iter().find(|time| time.is_exact());
+        undone.and_then(|version| before(version.started)).ok_or_else(none)
+    }
+
     /// Returns the latest version whose deploy is complete.
     #[must_use]
     pub fn current(&self) -> Option<&StackVersion> {

@@ -272,6 +272,8 @@ pub enum ServiceAction {
     Replace,
     /// It gets new tasks, because it has failed and is not restarted.
     Retry,
+    /// It is a job that runs again, because a restore has taken back its work.
+    Repeat,
     /// It gets new tasks, because the service with this name changes.
     RestartWith(String),
 }

@@ -6,6 +6,7 @@ use std::net::Ipv4Addr;
 use serde::{Deserialize, Serialize};
 
 use crate::backup::BackupAccess;
+use crate::volume_history::History;
 use crate::{NodeId, OriginId, Time};
 
 /// An order to download the backups of the order's volumes. All are of one time: the newest that each of them has.
@@ -22,7 +23,7 @@ pub struct FetchOrder {
     pub node: Option<(NodeId, Ipv4Addr)>,
     /// Keys for the target.
     pub access: BackupAccess,
-    /// Later backups are ignored.
+    /// The time of the files: the last backup before it, and its history up to then. Without it, the newest backup.
     #[serde(default)]
     pub until: Option<Time>,
     /// By volume: backups of other origins are ignored.
@@ -57,6 +58,28 @@ pub enum Reading {
     ToVolume,
     /// Restore into an empty or missing directory with this absolute path.
     ToDirectory(String),
+    /// List the entries of the directory with this path in the volume, or else that file.
+    Files(String),
+    /// Restore only some files and directories, while all others stay.
+    Paths {
+        /// Their paths in the volume.
+        paths: Vec<String>,
+        /// An absolute path, if they go there instead of into the volume.
+        directory: Option<String>,
+    },
+}
+
+/// An entry of a directory in a backup.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListedFile {
+    /// Its name.
+    pub name: String,
+    /// False for all other kinds.
+    pub is_directory: bool,
+    /// Bytes of a regular file.
+    pub size: u64,
+    /// Time of its last change, in whole seconds.
+    pub modified: Time,
 }
 
 /// A backup of a volume.
@@ -67,6 +90,8 @@ pub struct BackupInfo {
     pub volume: String,
     /// Time of its files.
     pub time: Time,
+    /// Its history has each second from `time` until then.
+    pub history_until: Option<Time>,
     /// Name of the host that made the backup.
     pub host: String,
     /// Number of files and directories.
@@ -94,7 +119,7 @@ pub struct BackupInfo {
 pub struct StoredBackup {
     /// Name of the volume.
     pub volume: String,
-    /// Time of its files, in whole seconds.
+    /// Time of its files. It has whole seconds if the backup has no history.
     pub time: Time,
     /// Origin of its files.
     pub origin: OriginId,
@@ -108,4 +133,14 @@ pub struct StoredBackup {
     /// For a dump, the end of the command's error output.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub errors: String,
+    /// For a new backup, the history that continues it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<History>,
+}
+
+impl StoredBackup {
+    /// Returns the time of a group's files. A volume without a history keeps the earlier time of its backup.
+    pub fn time_of<'a>(group: impl IntoIterator<Item = &'a Self>) -> Option<Time> {
+        group.into_iter().map(|backup| backup.time).max()
+    }
 }

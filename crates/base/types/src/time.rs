@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 pub struct Time(pub i64);
 
 impl Time {
+    /// The end of the range, in the year 2262.
+    pub const LATEST: Self = Self(i64::MAX);
+
     /// Converts seconds since 1970, limited like [`after`](Self::after).
     #[must_use]
     pub fn from_unix_seconds(seconds: u64) -> Self {
@@ -32,6 +35,18 @@ impl Time {
     #[must_use]
     pub fn unix_seconds(self) -> i64 {
         self.0.div_euclid(1_000_000_000)
+    }
+
+    /// True unless the time has whole seconds, like those that users type and those of backups without a history.
+    #[must_use]
+    pub fn is_exact(self) -> bool {
+        self.0 % 1_000_000_000 != 0
+    }
+
+    /// Returns the last instant for which the time stands: one in whole seconds covers its second.
+    #[must_use]
+    pub fn last_instant(self) -> Self {
+        if self.is_exact() { self } else { self.after(Duration::from_nanos(999_999_999)) }
     }
 
     /// Formats the time as RFC 3339 in UTC with nine fractional digits, as Docker does. Zero becomes

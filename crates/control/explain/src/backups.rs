@@ -33,6 +33,15 @@ fn line(BackupStatus { name, item, is_dump, .. }: &BackupStatus, now: Time) -> S
     format!("  Backup of {name}: {last}{state}")
 }
 
+/// Describes the times to which a volume can return, and what the loss of all hosts would cost if that is more than usual.
+fn history(BackupStatus { name, item, .. }: &BackupStatus, now: Time) -> Option<String> {
+    let text = match &item.history_failure {
+        Some(failure) => format!("the changes since {} are not in the target: {}", ago(failure.at, now), failure.text),
+        None => format!("any second since {} can be restored", ago(item.history?.start(now), now)),
+    };
+    Some(format!("  History of {name}: {text}"))
+}
+
 fn first_backup(gaps: &Gaps) -> Option<String> {
     let volume = gaps.awaits_first.as_ref()?;
     Some(format!("{volume} has no backup before the first scheduled one. To make one now: skep volume backup {volume}"))
@@ -60,6 +69,7 @@ pub(crate) fn lines(status: &ServiceStatus, now: Time) -> Vec<String> {
         let of_target =
             backup.problems.iter().find(|one| matches!(one.reason, Reason::BackupOnHolder | Reason::BackupUnconfirmed));
         lines.extend(of_target.map(|one| format!("    But {}: {}", one.text, one.remedy.as_deref().unwrap_or_default())));
+        lines.extend(history(backup, now));
     }
     lines.extend(status.gaps.not_backed_up.iter().map(|text| format!("  Not in the backups: {text}")));
     lines.extend(first_backup(&status.gaps).map(|text| format!("  {text}")));

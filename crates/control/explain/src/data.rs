@@ -84,6 +84,7 @@ fn backup(backup: &BackupStatus) -> BackupData {
         is_scheduled: backup.is_scheduled,
         time: item.last.map(|last| last.at.rfc3339()),
         size: item.last.map_or(0, |last| last.size),
+        history_since: item.history.map(|history| history.since.rfc3339()),
         is_unchanged: item.unchanged.is_some() && item.due.is_none(),
         is_running: item.attempt.is_some(),
         next: backup.next.map(Time::rfc3339),

@@ -24,7 +24,7 @@ pub fn questions(plan: &StackPlan) -> Vec<String> {
         let (name, image) = (&spec.name, &spec.task.container.image);
         format!(
             "{name} returns to {image}, which may be unable to read its files if the present image has converted them. \
-             skep stack restore returns to a version together with its files"
+             skep stack rollback --with-data returns to a version together with its files"
         )
     });
     let read_only = skep_plan::stack::read_only_volumes(plan).map(|(name, mount)| {
@@ -103,9 +103,7 @@ fn restore_effect(name: &str, effect: &RestoreEffect) -> String {
                 "WARNING: {name} is bound to a node that has failed. It will be bound to {node}, and use the paths and devices there"
             )
         }
-        RestoreEffect::UndoesMigration => format!(
-            "WARNING: {name} has run after these backups. A deploy repeats it only if it changes: skep service update --force {name}"
-        ),
+        RestoreEffect::UndoesMigration => format!("{name} has run after that time, so the next deploy runs it again"),
         RestoreEffect::OtherVersions => {
             "WARNING: some of these backups are from after a later deploy. --at chooses earlier ones".to_owned()
         }
@@ -277,6 +275,7 @@ pub fn interruption(cause: Interruption) -> &'static str {
 pub fn restart(action: &ServiceAction) -> Option<String> {
     match action {
         ServiceAction::Retry => Some("runs again, because it has failed".to_owned()),
+        ServiceAction::Repeat => Some("runs again, because a restore has taken back its work".to_owned()),
         ServiceAction::RestartWith(other) => Some(format!("restarts with {other}")),
         ServiceAction::Keep | ServiceAction::Create | ServiceAction::Update | ServiceAction::Replace => None,
     }

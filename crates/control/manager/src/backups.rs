@@ -24,12 +24,11 @@ use crate::control::{backup_access, backup_keeper};
 use crate::error::WriteError;
 use crate::links::VolumeClient;
 use crate::moving::{client, send};
+use crate::restore::POLL;
 use crate::shared::Shared;
 
 /// Interval at which the leader looks for due backups. Schedules have a resolution of minutes, or of at least 5 seconds.
 const INTERVAL: Duration = Duration::from_secs(2);
-/// Interval between two queries for the state of a backup.
-const POLL: Duration = Duration::from_secs(1);
 /// Time without an answer after which an attempt has failed. The node may restart its daemon, but others wait for the target.
 const SILENCE: Duration = Duration::from_secs(300);
 /// Delay after a failed write, for example without a quorum.
@@ -80,6 +79,7 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
             Some(id) = running.next() => {
                 known.remove(&id);
             }
+            () = shared.backup_requested.notified() => {}
             () = tokio::time::sleep_until(shared.next_turn(INTERVAL)) => {}
         }
     }
@@ -132,9 +132,11 @@ impl Connection {
 async fn follow(shared: &Arc<Shared>, service: ServiceId, names: Vec<String>, attempt: BackupAttempt) -> MoveId {
     let (id, name) = (attempt.id, names.join(", "));
     let (mut connection, mut keeper) = (Connection::new(attempt.node), None);
+    let mut pause = POLL.first;
     while is_open(&shared.store(), id) {
         let Some(result) = ask(shared, service, &names, attempt, (&mut connection, &mut keeper)).await else {
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(pause).await;
+            pause = POLL.after(pause);
             continue;
         };
         match &result {
@@ -264,9 +266,21 @@ fn order(store: &Store, service: &Service, names: &[String], attempt: BackupAtte
     }
     let expected = expected(store, service, &settings, names, node.id);
     let is_manual = names.iter().filter_map(|name| service.backup.as_ref()?.items.get(name)).any(|item| item.is_manual);
+    let has_history = skep_plan::backups::keeps_history(store, service);
     let container = task.map(|task| task.container_name()).unwrap_or_default();
     let [dump, lock] = [settings.dump, settings.lock.filter(|_| !attempt.is_unlocked)]
         .map(|command| command.map(|command| ContainerCommand { container: container.clone(), command }));
     let claims = sources.into_values().filter_map(|source| source.claim).collect();
-    Ok(BackupOrder { to: settings.to, node: keeper, keep: settings.keep, is_manual, expected, access, dump, lock, claims })
+    Ok(BackupOrder {
+        to: settings.to,
+        node: keeper,
+        keep: settings.keep,
+        is_manual,
+        expected,
+        access,
+        has_history,
+        dump,
+        lock,
+        claims,
+    })
 }

@@ -22,6 +22,7 @@ mod expiry;
 mod file_copies;
 mod forecast;
 mod handler;
+mod histories;
 mod images;
 mod ingress;
 mod leader;

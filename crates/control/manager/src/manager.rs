@@ -182,6 +182,7 @@ impl Manager {
             deploying: Default::default(),
             certifying: Default::default(),
             moves: Default::default(),
+            backup_requested: Default::default(),
             standbys: Default::default(),
             group: watch::channel(ManagerGroup::default()).0,
             stop: watch::channel(false).0,

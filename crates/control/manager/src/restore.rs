@@ -11,7 +11,7 @@ use skep_types::control::{Code, ControlError};
 use skep_types::moving::{MoveStep, OrderState, VolumeAction, VolumeMove, VolumeOrder, VolumeReport};
 use skep_types::object::NodeState;
 use skep_types::restore::{Restore, RestoreSource};
-use skep_types::stored_backup::{FetchOrder, Reading};
+use skep_types::stored_backup::{FetchOrder, Reading, StoredBackup};
 use skep_types::{MoveId, NodeId};
 use tokio::time::Instant;
 
@@ -21,7 +21,7 @@ use crate::moving::{client, send};
 use crate::shared::Shared;
 
 /// First and longest interval between two queries. A list takes milliseconds, a download can take hours.
-const POLL: Backoff = Backoff { first: Duration::from_millis(10), max: Duration::from_millis(500) };
+pub(crate) const POLL: Backoff = Backoff { first: Duration::from_millis(10), max: Duration::from_millis(100) };
 
 /// The orders that let a node read backups.
 pub(crate) struct Download {
@@ -123,7 +123,7 @@ async fn download(orders: &mut Orders<'_>, state: &VolumeMove, restore: &Restore
         Ok(download) => download,
         Err(text) => return Some(VolumeReport::from(OrderState::Failed(text))),
     };
-    download.order.until = restore.backups.iter().map(|backup| backup.time).max();
+    download.order.until = StoredBackup::time_of(&restore.backups);
     download.order.origins = restore.backups.iter().map(|backup| (backup.volume.clone(), backup.origin)).collect();
     let keeper = download.keeper(state.to);
     if let Some((node, action)) = keeper.clone() {

@@ -117,6 +117,8 @@ pub(crate) struct Shared {
     pub(crate) deploying: tokio::sync::Mutex<bool>,
     /// On the leader: volumes that move to other nodes.
     pub(crate) moves: Moves,
+    /// Signals that a user waits for a backup.
+    pub(crate) backup_requested: tokio::sync::Notify,
     /// On the leader: the state of the standbys on their nodes.
     pub(crate) standbys: ReportedStandbys,
     /// State of the managers, for clients that follow the swarm.

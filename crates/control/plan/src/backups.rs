@@ -11,6 +11,7 @@
 //! [`pending`] finds the services for which there is something to decide, [`advance`] decides, and [`finish`] records the result of an
 //! attempt. A service can have several backups: one for each volume. One attempt makes those of a group ([`sources`]).
 
+mod history;
 mod makers;
 mod named;
 mod records;
@@ -36,6 +37,7 @@ use skep_types::{MoveId, ServiceId, Time};
 use skep_units::text::brief;
 
 use crate::{moving, slot, volume};
+pub use history::{HistoryGroup, histories, is_lost, keeps_history, with_reports};
 pub(crate) use makers::is_maker;
 pub use named::{TargetContent, names_in};
 pub use records::{expected, note_in_records};
@@ -116,6 +118,9 @@ pub fn revise(
     }
     if is_new {
         records::inherit(store, service, settings, &mut state, now);
+    }
+    if !history::allows_history(settings) {
+        state.items.values_mut().for_each(|item| (item.history, item.history_failure) = (None, None));
     }
     if !service.spec.mode.is_stopped() {
         state.items.values_mut().for_each(|item| item.unchanged = None);
@@ -401,7 +406,7 @@ pub fn finish(store: &Store, service: &Service, id: MoveId, result: &BackupResul
                     let (unchanged, warning) = (item.unchanged, warning(backup));
                     // New damage makes the result of a check obsolete.
                     let check = if backup.damaged_packs == 0 { item.check } else { None };
-                    *item = BackupItem { last, overdue_at, unchanged, warning, check, ..BackupItem::default() };
+                    *item = BackupItem { last, overdue_at, unchanged, warning, check, ..history::after_backup(item, backup) };
                     continue;
                 }
                 None => ("its node has not reported it", false),

@@ -196,7 +196,7 @@ fn needs_mount(store: &Store, old: &Service, spec: &ServiceSpec) -> bool {
     !is_off && (is_new || awaited_restart(store, old) == Some(JournalRestart::Task))
 }
 
-/// Gives new tasks to unchanged services that have failed for good, to failed jobs, and to services that follow a changed one.
+/// Gives new tasks to unchanged services that have failed for good, to failed or undone jobs, and to services that follow a changed one.
 fn add_restarts(store: &Store, services: &[StackService], plan: &mut StackPlan) {
     let is_reordered =
         |service: &ServicePlan| service.old.as_ref().is_some_and(|old| compare::only_reorders(&old.spec, &service.spec));
@@ -205,6 +205,8 @@ fn add_restarts(store: &Store, services: &[StackService], plan: &mut StackPlan) 
     for (planned, service) in plan.services.iter_mut().zip(services).filter(|(one, _)| one.action == ServiceAction::Keep) {
         if planned.old.as_ref().is_some_and(|old| has_given_up(store, old) || is_between_attempts(store, old)) {
             planned.action = ServiceAction::Retry;
+        } else if planned.old.as_ref().is_some_and(|old| restore::is_undone(store, old)) {
+            planned.action = ServiceAction::Repeat;
         } else if let Some(cause) = service.restarts_with.iter().find(|name| changed.contains(*name)) {
             planned.action = ServiceAction::RestartWith(cause.clone());
         } else {

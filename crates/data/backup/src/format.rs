@@ -11,8 +11,8 @@ use crate::seal::MasterKey;
 use crate::storage::{Part, Storage};
 use crate::{random, unhex};
 
-/// Version of the format.
-const FORMAT: u32 = 1;
+/// Version of the format. Earlier releases would take its compression for damage, so the first write raises that of a target.
+const FORMAT: u32 = 2;
 
 /// Content of the object `format`.
 #[derive(Debug, Serialize, Deserialize)]
@@ -27,13 +27,15 @@ struct Format {
     check: String,
 }
 
-/// Reason why the object `format` gives no key.
+/// Reason why a writer replaces the object `format`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fault {
     Missing,
     Malformed,
     /// The user has another key, or the salt or the check has changed.
     Mismatch,
+    /// It gives the key, but names an earlier format.
+    Outdated,
 }
 
 fn invalid(text: String) -> io::Error {
@@ -72,8 +74,10 @@ impl Repository {
             Err(e) if e.kind() == io::ErrorKind::AlreadyExists => {}
             written => written?,
         }
-        let lost = |_| io::Error::other(format!("the target accepted {name}, but does not return it: check its address"));
-        Self::from_format(storage, volume, key)?.map_err(lost)
+        match Self::from_format(storage, volume, key)? {
+            Ok((repository, FORMAT)) => Ok(repository),
+            _ => Err(io::Error::other(format!("the target accepted {name}, but does not return it: check its address"))),
+        }
     }
 
     fn with_salt(storage: &Arc<dyn Storage>, volume: &str, key: &str, salt: &[u8]) -> io::Result<Self> {
@@ -85,26 +89,27 @@ impl Repository {
         })
     }
 
-    fn from_format(storage: &Arc<dyn Storage>, volume: &str, key: &str) -> io::Result<Result<Self, Fault>> {
+    /// Returns the backups with the version of their format.
+    fn from_format(storage: &Arc<dyn Storage>, volume: &str, key: &str) -> io::Result<Result<(Self, u32), Fault>> {
         let bytes = match storage.read(&format!("{volume}/format"), Part::All) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Err(Fault::Missing)),
             read => read?,
         };
         let Ok(Format { format, salt, check }) = serde_json::from_slice(&bytes) else { return Ok(Err(Fault::Malformed)) };
-        if format != FORMAT {
+        if !(1..=FORMAT).contains(&format) {
             return Err(invalid(format!(
                 "the backups have format {format}, and this release supports {FORMAT}: use a newer one"
             )));
         }
         let Some(salt) = unhex(&salt).filter(|salt| !salt.is_empty()) else { return Ok(Err(Fault::Malformed)) };
         let repository = Self::with_salt(storage, volume, key, &salt)?;
-        Ok(if hex::encode(repository.key.check()?) == check { Ok(repository) } else { Err(Fault::Mismatch) })
+        Ok(if hex::encode(repository.key.check()?) == check { Ok((repository, format)) } else { Err(Fault::Mismatch) })
     }
 
-    /// Returns the backups, with the fault of `format` if they were opened without it. `None` if there is neither.
+    /// Returns the backups, with the fault of `format` if it has one. `None` if there is neither.
     fn find(storage: &Arc<dyn Storage>, volume: &str, key: &str) -> io::Result<Option<(Self, Option<Fault>)>> {
         let fault = match Self::from_format(storage, volume, key)? {
-            Ok(repository) => return Ok(Some((repository, None))),
+            Ok((repository, format)) => return Ok(Some((repository, (format < FORMAT).then_some(Fault::Outdated)))),
             Err(fault) => fault,
         };
         let names = storage.list(&format!("{volume}/backups"))?;

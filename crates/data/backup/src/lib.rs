@@ -5,6 +5,7 @@
 //! VOLUME/lock           the daemon that writes at present
 //! VOLUME/packs/NAME     blocks, up to 16 MiB in one object
 //! VOLUME/backups/NAME   a backup: its time, the blocks of its file list, and the packs that it needs
+//! VOLUME/history/NAME   the changes after a backup, in segments
 //! VOLUME/damaged/NAME   mark of a pack that was found damaged
 //! VOLUME/unused         packs that no backup needs, with the time since when
 //! ```
@@ -22,6 +23,7 @@ mod check;
 mod format;
 #[doc(hidden)]
 pub mod fuzz;
+mod history;
 mod index;
 mod keep;
 mod lock;
@@ -32,15 +34,18 @@ mod repository;
 mod reuse;
 mod seal;
 mod storage;
+mod upload;
 mod write;
 
 pub use check::CheckedBackup;
+pub use history::{HistorySegment, Segments};
 pub use keep::Keep;
 pub use lock::Writer;
 pub use lost::Losses;
+pub use read::BackupTree;
 pub use repository::{Backup, Repository};
 pub use storage::{DirectoryStorage, MAX_OBJECT, Part, Storage};
-pub use write::{BackupWriter, Counters, Source, VerifiedBackup};
+pub use write::{BackupWriter, Counters, Recording, Source, VerifiedBackup};
 
 use std::io;
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -15,7 +15,7 @@ use crate::damaged;
 use crate::seal::ObjectKey;
 use crate::storage::{Part, Storage};
 
-/// Max size of a pack in bytes, unless a single block is larger.
+/// Max size of a pack in bytes before its compression, unless a single block is larger.
 pub(crate) const PACK: usize = 16 << 20;
 /// Size in bytes at which a segment is complete. A restore of files that changed a little each day reads single segments of many packs,
 /// so they are short.
@@ -31,18 +31,13 @@ const TAIL: u64 = 64 << 10;
 /// Number of the directory among the encrypted parts.
 pub(crate) const DIRECTORY: u32 = u32::MAX;
 
-/// A pack that is being filled.
+/// A pack that is being filled. Compression and encryption follow at its end, so another thread can do them.
 pub(crate) struct PackWriter {
-    pub(crate) name: String,
     key: ObjectKey,
-    /// Complete segments.
-    out: Vec<u8>,
-    segments: u32,
-    directory: Vec<u8>,
+    /// The segments, each with the hashes of its blocks.
+    segments: Vec<(Vec<u8>, Vec<BlockHash>)>,
     blocks: usize,
-    segment: Vec<u8>,
-    /// Hashes of the current segment.
-    hashes: Vec<BlockHash>,
+    size: usize,
 }
 
 fn number(length: usize) -> io::Result<u32> {
@@ -50,49 +45,40 @@ fn number(length: usize) -> io::Result<u32> {
 }
 
 impl PackWriter {
-    pub(crate) fn new(name: String, key: ObjectKey) -> Self {
-        let out = Vec::new();
-        let directory = Vec::new();
-        let segment = Vec::new();
-        let hashes = Vec::new();
-        Self { name, key, out, segments: 0, directory, blocks: 0, segment, hashes }
+    pub(crate) fn new(key: ObjectKey) -> Self {
+        Self { key, segments: Vec::new(), blocks: 0, size: 0 }
     }
 
     /// True if a block must go to another pack.
     pub(crate) fn is_full(&self, block: usize) -> bool {
-        self.blocks >= MAX_BLOCKS || (self.blocks > 0 && self.out.len() + self.segment.len() + block > PACK - SEGMENT)
+        self.blocks >= MAX_BLOCKS || (self.blocks > 0 && self.size + block > PACK - SEGMENT)
     }
 
     pub(crate) fn add(&mut self, hash: BlockHash, block: &[u8]) -> io::Result<()> {
-        self.segment.extend(number(block.len())?.to_le_bytes());
-        self.segment.extend(block);
-        self.hashes.push(hash);
-        self.blocks += 1;
-        if self.segment.len() >= SEGMENT { self.end_segment() } else { Ok(()) }
-    }
-
-    fn end_segment(&mut self) -> io::Result<()> {
-        if self.hashes.is_empty() {
-            return Ok(());
-        }
-        let sealed = self.key.seal(self.segments, &self.segment)?;
-        self.directory.extend(number(sealed.len())?.to_le_bytes());
-        self.directory.extend(number(self.hashes.len())?.to_le_bytes());
-        self.directory.extend(self.hashes.as_flattened());
-        self.out.extend(sealed);
-        self.segments += 1;
-        self.segment.clear();
-        self.hashes.clear();
+        let open = self.segments.pop_if(|(bytes, _)| bytes.len() < SEGMENT);
+        let (mut bytes, mut hashes) = open.unwrap_or_else(|| (Vec::with_capacity(SEGMENT + 2 * block.len()), Vec::new()));
+        bytes.extend(number(block.len())?.to_le_bytes());
+        bytes.extend_from_slice(block);
+        hashes.push(hash);
+        self.segments.push((bytes, hashes));
+        (self.blocks, self.size) = (self.blocks + 1, self.size + size_of::<u32>() + block.len());
         Ok(())
     }
 
     /// Returns the content of the object.
-    pub(crate) fn finish(mut self) -> io::Result<Vec<u8>> {
-        self.end_segment()?;
-        let directory = self.key.seal(DIRECTORY, &self.directory)?;
-        self.out.extend(&directory);
-        self.out.extend(number(directory.len())?.to_le_bytes());
-        Ok(self.out)
+    pub(crate) fn finish(self) -> io::Result<Vec<u8>> {
+        let (mut out, mut directory) = (Vec::with_capacity(self.size), Vec::new());
+        for (index, (bytes, hashes)) in (0..).zip(self.segments) {
+            let sealed = self.key.seal(index, &bytes)?;
+            directory.extend(number(sealed.len())?.to_le_bytes());
+            directory.extend(number(hashes.len())?.to_le_bytes());
+            directory.extend(hashes.as_flattened());
+            out.extend(sealed);
+        }
+        let directory = self.key.seal(DIRECTORY, &directory)?;
+        out.extend(&directory);
+        out.extend(number(directory.len())?.to_le_bytes());
+        Ok(out)
     }
 }
 

@@ -1,9 +1,10 @@
 //! Restores a backup: a stream of frames for a [`TreeReceiver`], which creates the files. Files with a lost block are left out.
 
 use std::collections::BTreeSet;
-use std::io::{self, Read};
+use std::io;
 use std::ops::Bound;
 use std::sync::atomic::Ordering;
+use std::sync::mpsc;
 
 use rustix::process::{getegid, geteuid};
 use skep_archive::pass::{BlockHash, Entry, FileList, Frame, HOLE, Kind, MAX_BLOCKS, MAX_FILES, NOTHING, TreeReceiver};
@@ -14,6 +15,12 @@ use crate::lost::Losses;
 use crate::repository::{Backup, Repository};
 use crate::unhex;
 use crate::write::Counters;
+
+/// Bytes of the frames that are passed to the receiver at once, and those that a frame without data counts.
+const BATCH: usize = 1 << 20;
+const ENTRY: usize = 1 << 10;
+/// Max batches that wait for the receiver: a pack, so that it has work during the download of the next one.
+const AHEAD: usize = 16;
 
 fn malformed(text: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("the backup cannot be restored: {text}"))
@@ -109,18 +116,82 @@ pub(crate) fn losses(index: &mut BlockIndex, backup: &Backup, intact: &BTreeSet<
     Ok(losses)
 }
 
+/// The files of a backup, whose contents are not read yet.
+pub struct BackupTree {
+    index: BlockIndex,
+    list: FileList,
+    losses: Losses,
+}
+
+impl std::fmt::Debug for BackupTree {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("BackupTree").field("losses", &self.losses).finish_non_exhaustive()
+    }
+}
+
 impl Repository {
-    /// Creates the intact files of a backup. Returns the others: unless there are none, the caller must report a failure.
+    /// Reads the list of a backup's files.
+    ///
+    /// # Errors
+    /// Those of the storage, and a malformed list.
+    pub fn tree(&self, backup: &Backup) -> io::Result<BackupTree> {
+        let mut index = BlockIndex::open(self, backup)?;
+        file_list(&mut index, backup).map(|(list, losses)| BackupTree { index, list, losses })
+    }
+}
+
+impl BackupTree {
+    /// Returns the files.
+    #[must_use]
+    pub fn files(&self) -> &FileList {
+        &self.list
+    }
+
+    /// Returns the files that the list has lost.
+    #[must_use]
+    pub fn losses(&self) -> &Losses {
+        &self.losses
+    }
+
+    /// Leaves out some paths. Their directories and first names must stay if others need them.
+    pub fn retain(&mut self, is_wanted: impl Fn(&[u8]) -> bool) {
+        self.list.entries.retain(|path, _| is_wanted(path));
+    }
+
+    /// Returns the bytes that the files take on a disk, at least.
+    #[must_use]
+    pub fn space(&self) -> u64 {
+        let of = |entry: &Entry| match &entry.kind {
+            Kind::File { size, blocks } => {
+                (blocks.iter().filter(|hash| **hash != HOLE).count() as u64 * self.list.block).min(*size)
+            }
+            _ => 0,
+        };
+        self.list.entries.values().map(of).sum()
+    }
+
+    /// Creates the intact files. Returns the others: unless there are none, the caller must report a failure.
     ///
     /// # Errors
     /// Those of the storage and the receiver, and a cancellation. The files are incomplete then.
-    pub fn restore(&self, backup: &Backup, files: &mut TreeReceiver, counters: &Counters) -> io::Result<Losses> {
-        let mut index = BlockIndex::open(self, backup)?;
-        let (list, losses) = file_list(&mut index, backup)?;
-        let mut out = Vec::new();
-        Frame::Begin { base: NOTHING, block: backup.block }.write(&mut out)?;
-        let mut stream = RestoreStream { index, list, losses, counters, path: None, next: 0, out, at: 0, has_ended: false };
-        files.apply(&mut stream, u64::MAX)?;
+    pub fn restore(self, files: &mut TreeReceiver, counters: &Counters) -> io::Result<Losses> {
+        let Self { index, list, losses } = self;
+        let mut batch = vec![Frame::Begin { base: NOTHING, block: list.block }].into_iter();
+        let mut stream = RestoreStream { index, list, losses, counters, path: None, next: 0, has_ended: false };
+        // One thread downloads and unpacks, while the other one writes.
+        let (sender, batches) = mpsc::sync_channel(AHEAD);
+        let next = move || loop {
+            match batch.next() {
+                Some(frame) => return Ok(frame),
+                None => batch = batches.recv().map_err(io::Error::other).flatten().map(Vec::into_iter)?,
+            }
+        };
+        let reading = &mut stream;
+        std::thread::scope(|scope| {
+            scope.spawn(move || while !reading.has_ended && sender.send(reading.next_batch()).is_ok() {});
+            // Dropping the function ends the other thread.
+            files.apply_frames(&mut { next }, u64::MAX)
+        })?;
         Ok(Losses { cause: stream.index.damage.unwrap_or_default(), ..stream.losses })
     }
 }
@@ -135,9 +206,7 @@ struct RestoreStream<'a> {
     /// The latest path, and the number of its next block.
     path: Option<Vec<u8>>,
     next: usize,
-    /// The frame that is being read.
-    out: Vec<u8>,
-    at: usize,
+    /// The last frame or an error was returned.
     has_ended: bool,
 }
 
@@ -180,23 +249,16 @@ impl RestoreStream<'_> {
             self.losses.add(&path);
         }
     }
-}
 
-impl Read for RestoreStream<'_> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.at == self.out.len() && !self.has_ended {
-            if self.counters.is_cancelled.load(Ordering::Relaxed) {
-                // Not `Interrupted`, after which readers try again.
-                return Err(io::Error::other("the restore was cancelled"));
-            }
-            let frame = self.next_frame()?;
-            self.at = 0;
-            self.out.clear();
-            frame.write(&mut self.out)?;
+    fn next_batch(&mut self) -> io::Result<Vec<Frame>> {
+        let (mut frames, mut size) = (Vec::new(), 0);
+        while !self.has_ended && size < BATCH {
+            let is_cancelled = self.counters.is_cancelled.load(Ordering::Relaxed);
+            let frame = if is_cancelled { Err(io::Error::other("the restore was cancelled")) } else { self.next_frame() };
+            let frame = frame.inspect_err(|_| self.has_ended = true)?;
+            size += if let Frame::Data { bytes, .. } = &frame { bytes.len() } else { ENTRY };
+            frames.push(frame);
         }
-        let length = buffer.len().min(self.out.len() - self.at);
-        buffer[..length].copy_from_slice(&self.out[self.at..self.at + length]);
-        self.at += length;
-        Ok(length)
+        Ok(frames)
     }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use skep_archive::Access;
 
+use crate::history::HistoryBase;
 use crate::keep::Keep;
 use crate::lock::{Lock, Writer};
 use crate::seal::MasterKey;
@@ -68,6 +69,9 @@ pub struct Backup {
     pub(crate) sizes: Vec<u64>,
     /// Time in seconds since 1970 until which the packs have had their turn to be read; see [`crate::check`].
     pub(crate) checked: Option<i64>,
+    /// Its place in the history of the volume.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) history: Option<HistoryBase>,
     /// True if the backup cannot be read. Then only its time is known.
     #[serde(skip)]
     pub is_damaged: bool,
@@ -225,7 +229,7 @@ impl Repository {
         Ok(sealed.len() as u64)
     }
 
-    /// Deletes old backups, and packs that no backup has needed for a week. Returns the number of deleted backups.
+    /// Deletes old backups, old history, and packs that no backup has needed for a week. Returns the number of deleted backups.
     ///
     /// # Errors
     /// Those of the storage, and `InvalidData` for a damaged backup. Nothing that another backup needs is deleted then.
@@ -238,6 +242,14 @@ impl Repository {
             let kept = keep.among(backups, now);
             backups.iter().map(|backup| !kept.contains(&(backup.origin.clone(), backup.time))).collect()
         })
+    }
+
+    /// Like [`prune`](Self::prune), for a volume whose backups all stay.
+    ///
+    /// # Errors
+    /// Those of [`prune`](Self::prune).
+    pub fn prune_history(&self, writer: &Writer) -> io::Result<usize> {
+        self.delete(writer, UNUSED, |backups| vec![false; backups.len()])
     }
 
     /// Deletes the backups that a user has selected, and at once all packs that the others do not need. Returns the number of these backups.
@@ -263,6 +275,7 @@ impl Repository {
         }
         let needed = kept.iter().flat_map(|((_, backup), _)| backup.packs.keys()).collect();
         self.delete_unused(&needed, patience, &mut lock)?;
+        self.trim_history(&Vec::from_iter(kept.iter().map(|((_, backup), _)| backup)), &mut lock)?;
         Ok(old.len())
     }
 

@@ -1,17 +1,22 @@
 //! Compression and encryption. Each object has a key of its own, so no nonce is used twice.
 
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 
 use aws_lc_rs::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::hkdf::{HKDF_SHA256, Prk, Salt};
-use flate2::Compression;
 use flate2::read::DeflateDecoder;
-use flate2::write::DeflateEncoder;
 
 use crate::damaged;
 
 /// Minimum length of a key in characters: 32 digits of hexadecimal text are 128 random bits.
 const MIN_KEY: usize = 32;
+
+/// The first byte of a part says how the rest is compressed. Format 1 has used Deflate.
+const PLAIN: u8 = 0;
+const DEFLATE: u8 = 1;
+const ZSTD: u8 = 2;
+/// Level of the compression.
+const LEVEL: i32 = 1;
 
 /// The key of all objects of a volume.
 #[derive(Debug, Clone)]
@@ -63,15 +68,11 @@ fn nonce(number: u32) -> Nonce {
 impl ObjectKey {
     /// Compresses and encrypts a part of the object. Each part has another number.
     pub(crate) fn seal(&self, number: u32, plain: &[u8]) -> io::Result<Vec<u8>> {
-        let mut out = vec![1];
-        let mut encoder = DeflateEncoder::new(out, Compression::fast());
-        encoder.write_all(plain)?;
-        out = encoder.finish()?;
-        if out.len() > plain.len() {
-            out.clear();
-            out.push(0);
-            out.extend(plain);
-        }
+        let packed = zstd::bulk::compress(plain, LEVEL)?;
+        let (kind, content) = if packed.len() < plain.len() { (ZSTD, packed.as_slice()) } else { (PLAIN, plain) };
+        let mut out = Vec::with_capacity(1 + content.len() + CHACHA20_POLY1305.tag_len());
+        out.push(kind);
+        out.extend_from_slice(content);
         self.0.seal_in_place_append_tag(nonce(number), Aad::empty(), &mut out).map_err(|_| failed("encryption"))?;
         Ok(out)
     }
@@ -83,9 +84,13 @@ impl ObjectKey {
         let plain = self.0.open_in_place(nonce(number), Aad::empty(), &mut bytes).map_err(|_| damaged(name, text))?;
         let mut out = Vec::new();
         match plain.split_first() {
-            Some((0, plain)) => out.extend(plain),
-            Some((1, packed)) => {
+            Some((&PLAIN, plain)) => out.extend_from_slice(plain),
+            Some((&DEFLATE, packed)) => {
                 DeflateDecoder::new(packed).take(max as u64 + 1).read_to_end(&mut out).map_err(|e| damaged(name, e))?;
+            }
+            Some((&ZSTD, packed)) => {
+                let size = zstd::zstd_safe::get_frame_content_size(packed).ok().flatten().unwrap_or(0).min(max as u64);
+                out = zstd::bulk::decompress(packed, size as usize).map_err(|e| damaged(name, e))?;
             }
             _ => return Err(damaged(name, "unknown compression")),
         }

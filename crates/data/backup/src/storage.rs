@@ -69,6 +69,10 @@ pub trait Storage: Send + Sync {
     /// # Errors
     /// Those of the disk or the server.
     fn clean(&self, path: &str) -> io::Result<()>;
+    /// Returns the free space in bytes, if the store has a limit and reports it.
+    fn free(&self) -> Option<u64> {
+        None
+    }
 }
 
 /// A directory of this host, which may be on a file server. Its other users may replace any entry by anything, so no symlink below it is
@@ -188,6 +192,10 @@ impl Storage for DirectoryStorage {
     fn delete(&self, name: &str) -> io::Result<()> {
         let (parent, file) = split(name);
         unless_missing(self.root.below(parent).and_then(|dir| dir.remove_file(file)))
+    }
+
+    fn free(&self) -> Option<u64> {
+        self.root.free().ok().flatten()
     }
 
     fn clean(&self, path: &str) -> io::Result<()> {

@@ -73,7 +73,10 @@ impl Bed {
 
     fn restore(&self, backup: &Backup) -> io::Result<PathBuf> {
         let to = self.dir.path().join("restored");
-        let losses = self.repository().restore(backup, &mut TreeReceiver::new(to.clone()), &Counters::default())?;
+        let losses = self
+            .repository()
+            .tree(backup)
+            .and_then(|tree| tree.restore(&mut TreeReceiver::new(to.clone()), &Counters::default()))?;
         if losses.is_empty() { Ok(to) } else { Err(io::Error::other(losses.describe(10))) }
     }
 
@@ -229,6 +232,9 @@ impl Storage for FullStorage {
     }
 
     fn write(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        // Packs are written in parallel.
+        static TURN: std::sync::Mutex<()> = std::sync::Mutex::new(());
+        let _turn = TURN.lock();
         let is_full = name.starts_with("v/packs/") && self.list("v/packs")?.len() >= self.1;
         if is_full { Err(io::ErrorKind::StorageFull.into()) } else { self.0.write(name, bytes) }
     }

@@ -9,14 +9,18 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use skep_archive::Access;
 use skep_archive::pass::{BlockHash, FileList, Frame, FrameOutput, HOLE, Kind, block_size, hash};
+use skep_types::Time;
+use skep_types::volume_history::HistoryMark;
 
 use crate::check::SAMPLE;
+use crate::history::HistoryBase;
 use crate::index::BlockIndex;
 use crate::lock::{Lock, Writer};
 use crate::pack::{self, PackWriter};
 use crate::repository::{Backup, Repository};
 use crate::reuse::{Known, KnownPack};
 use crate::storage::Storage;
+use crate::upload::Uploads;
 use crate::{blocks, new_name, read};
 
 /// Max number of blocks of a tree before it gets larger ones. Then all files are stored again.
@@ -60,24 +64,49 @@ pub struct Source {
     pub is_manual: bool,
     /// The access to the directories above the files.
     pub parents: BTreeMap<String, Access>,
+    /// The history that continues the files.
+    pub recording: Option<Recording>,
+}
+
+/// The place of a backup in the history of its volume.
+#[derive(Debug, Clone)]
+pub struct Recording {
+    /// The position of the next change.
+    pub mark: HistoryMark,
+    /// The time of the files.
+    pub time: Time,
+    /// The pieces of the table with which changes name files.
+    pub names: Vec<Vec<u8>>,
+}
+
+/// A pack that is compressed and encrypted.
+struct Sealed {
+    /// Its position among the known ones.
+    index: usize,
+    size: u64,
+    /// Its content, unless that is in the target.
+    unsent: Option<Vec<u8>>,
 }
 
 /// Packs that wait in a file, because containers are frozen.
 struct Held {
     file: File,
-    packs: Vec<(String, u64)>,
+    /// Their positions among the known ones, and their sizes.
+    packs: Vec<(usize, u64)>,
 }
 
 /// A backup in progress. It receives the frames of passes.
 pub struct BackupWriter<'a> {
     repository: Repository,
+    /// Dropped before the lock.
+    uploads: Uploads<Sealed>,
     lock: Lock<'a>,
     writer: Writer,
     counters: Arc<Counters>,
     known: Known,
     pack: Option<PackWriter>,
     held: Option<Held>,
-    /// Packs that this backup has sent.
+    /// Packs that this backup has begun to send.
     stored: Vec<String>,
     /// Bytes that this backup has sent. The counters may be shared with other backups.
     sent: u64,
@@ -108,7 +137,18 @@ impl<'a> BackupWriter<'a> {
         }
         let known = Known::find(&repository, || counters.continues().and_then(|()| lock.renew()))?;
         let writer = writer.clone();
-        Ok(Self { repository, lock, writer, counters, known, pack: None, held: None, stored: Vec::new(), sent: 0 })
+        Ok(Self {
+            repository,
+            uploads: Uploads::new(),
+            lock,
+            writer,
+            counters,
+            known,
+            pack: None,
+            held: None,
+            stored: Vec::new(),
+            sent: 0,
+        })
     }
 
     /// Returns the size of the blocks for a tree with files of this size in bytes.
@@ -124,7 +164,7 @@ impl<'a> BackupWriter<'a> {
         &self.known.damaged
     }
 
-    /// Keeps packs in a file instead of sending them, until [`send`](Self::send) is called.
+    /// Keeps packs in a file instead of sending them, until [`send`](Self::send) is called. No pass may be under way.
     pub fn hold(&mut self, file: File) {
         self.held = Some(Held { file, packs: Vec::new() });
     }
@@ -134,23 +174,49 @@ impl<'a> BackupWriter<'a> {
     /// # Errors
     /// Those of the storage.
     pub fn send(&mut self) -> io::Result<()> {
+        self.complete_all()?;
         let Some(Held { mut file, packs }) = self.held.take() else { return Ok(()) };
         file.seek(SeekFrom::Start(0))?;
-        for (name, length) in packs {
+        for (index, length) in packs {
             let mut bytes = Vec::new();
             (&mut file).take(length).read_to_end(&mut bytes)?;
-            self.store(&name, &bytes)?;
+            self.store(index, || Ok(bytes))?;
         }
         Ok(())
     }
 
-    fn store(&mut self, name: &str, bytes: &[u8]) -> io::Result<()> {
+    /// Lets another thread compute the content of a pack, and send it unless packs are held.
+    fn store(&mut self, index: usize, content: impl FnOnce() -> io::Result<Vec<u8>> + Send + 'static) -> io::Result<()> {
         self.continues()?;
-        let written = self.repository.storage.write(&self.repository.pack(name), bytes);
-        self.unless_full(written)?;
-        self.stored.push(name.to_owned());
-        self.sent += bytes.len() as u64;
-        self.counters.sent.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+        if let Some(earlier) = self.uploads.make_room() {
+            self.complete(earlier)?;
+        }
+        let name = &self.known.packs[index].name;
+        let target = self.held.is_none().then(|| (Arc::clone(&self.repository.storage), self.repository.pack(name)));
+        self.stored.extend(target.is_some().then(|| name.clone()));
+        self.uploads.begin(move || {
+            let bytes = content()?;
+            target.iter().try_for_each(|(storage, object)| storage.write(object, &bytes))?;
+            Ok(Sealed { index, size: bytes.len() as u64, unsent: target.is_none().then_some(bytes) })
+        })
+    }
+
+    fn complete(&mut self, result: io::Result<Sealed>) -> io::Result<()> {
+        let Sealed { index, size, unsent } = self.unless_full(result)?;
+        self.known.packs[index].size = size;
+        if let Some((Held { file, packs }, bytes)) = self.held.as_mut().zip(unsent) {
+            packs.push((index, size));
+            return file.write_all(&bytes);
+        }
+        self.sent += size;
+        self.counters.sent.fetch_add(size, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn complete_all(&mut self) -> io::Result<()> {
+        while let Some(result) = self.uploads.next() {
+            self.complete(result)?;
+        }
         Ok(())
     }
 
@@ -160,6 +226,7 @@ impl<'a> BackupWriter<'a> {
         if result.as_ref().is_err_and(|e| e.kind() == io::ErrorKind::StorageFull) {
             // Blocks that are known by now are gone, so this backup must not continue.
             self.counters.is_cancelled.store(true, Ordering::Relaxed);
+            self.uploads.abandon();
             for name in self.stored.drain(..) {
                 // The error about the full target matters more. Packs that no backup needs are deleted after a week.
                 let _ = self.repository.storage.delete(&self.repository.pack(&name));
@@ -186,8 +253,8 @@ impl<'a> BackupWriter<'a> {
         if self.pack.is_none() {
             let name = new_name()?;
             let key = self.repository.key.object(&self.repository.pack(&name))?;
-            self.known.packs.push(KnownPack { name: name.clone(), blocks: 0, size: 0 });
-            self.pack = Some(PackWriter::new(name, key));
+            self.known.packs.push(KnownPack { name, blocks: 0, size: 0 });
+            self.pack = Some(PackWriter::new(key));
         }
         let last = self.known.next_number()? - 1;
         if let Some(pack) = &mut self.pack {
@@ -200,16 +267,7 @@ impl<'a> BackupWriter<'a> {
 
     fn end_pack(&mut self) -> io::Result<()> {
         let Some(pack) = self.pack.take() else { return Ok(()) };
-        let (name, bytes) = (pack.name.clone(), pack.finish()?);
-        if let Some(last) = self.known.packs.last_mut() {
-            last.size = bytes.len() as u64;
-        }
-        if let Some(Held { file, packs }) = &mut self.held {
-            file.write_all(&bytes)?;
-            packs.push((name, bytes.len() as u64));
-            return Ok(());
-        }
-        self.store(&name, &bytes)
+        self.store(self.known.packs.len() - 1, || pack.finish())
     }
 
     /// Stores the rest of the backup, and reads it back. `list` are the files of the last pass.
@@ -219,8 +277,12 @@ impl<'a> BackupWriter<'a> {
     pub fn finish(mut self, list: &FileList, source: Source) -> io::Result<VerifiedBackup<'a>> {
         self.send()?;
         let hashes = blocks::write(list, |block| self.add(block))?;
+        let names = source.recording.iter().flat_map(|recording| &recording.names);
+        let names = names.map(|piece| self.add(piece)).collect::<io::Result<Vec<_>>>()?;
         self.end_pack()?;
-        let packs = self.needed(blocks::references(list).chain(hashes.iter().copied()))?;
+        self.complete_all()?;
+        let packs = self.needed(blocks::references(list).chain(hashes.iter().chain(&names).copied()))?;
+        let history = |Recording { mark, time, .. }| HistoryBase { mark, time, names: hex::encode(names.as_flattened()) };
         let size = |kind: &Kind| if let Kind::File { size, .. } = kind { *size } else { 0 };
         let backup = Backup {
             time: source.time,
@@ -242,6 +304,7 @@ impl<'a> BackupWriter<'a> {
             sizes: packs.values().map(|(_, size)| *size).collect(),
             packs: packs.into_iter().map(|(name, (share, _))| (name, share)).collect(),
             checked: Some(self.known.checked),
+            history: source.recording.map(history),
             ..Backup::default()
         };
         // The reader needs as much memory.
@@ -334,8 +397,13 @@ impl VerifiedBackup<'_> {
 
 impl FrameOutput for BackupWriter<'_> {
     fn put(&mut self, frame: Frame) -> io::Result<()> {
-        // The file list of the last pass has everything else.
-        let Frame::Data { bytes, .. } = frame else { return Ok(()) };
+        let bytes = match frame {
+            Frame::Data { bytes, .. } => bytes,
+            // The next pass may freeze containers, which must not wait for the target.
+            Frame::End(_) if self.held.is_none() => return self.complete_all(),
+            // The file list of the last pass has everything else.
+            _ => return Ok(()),
+        };
         self.counters.read.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         self.continues()?;
         self.add(&bytes).map(drop)

@@ -13,8 +13,9 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use skep_archive::pass::{GRAIN, Inode, WORDS};
-use skep_types::JournalId;
 use skep_types::journal::{JournalPeer, SyncRule};
+use skep_types::volume_history::HistoryMark;
+use skep_types::{JournalId, Time};
 
 /// The first argument of the program for the server's processes.
 pub const COMMAND: &str = "volume-fs";
@@ -66,6 +67,13 @@ pub enum Request {
     Flush(JournalId, Duration),
     /// End a journal. Sync calls that must wait keep waiting.
     End(JournalId),
+    /// Record the changes of the held volumes for their target, and end the hold. Those without a history begin this one, each in the
+    /// directory with its name below the path.
+    Record(JournalId, PathBuf),
+    /// Close the files with the changes of some volumes so far.
+    Cut(Vec<String>),
+    /// End the history of a volume.
+    EndHistory(String),
     /// Remember which parts of a volume's files change, as long as this connection lasts.
     Watch(String),
     /// Return those that have changed since the last call.
@@ -83,6 +91,8 @@ pub enum Response {
     Mounts(BTreeMap<String, MountState>),
     /// The position that the standby has synced.
     Synced(u64),
+    /// The time of the hold, and the position of each volume that has a history.
+    Recording(Time, BTreeMap<String, HistoryMark>),
     /// The words of [`skep_archive::pass::Written`] that are not zero, with their positions. See [`written_position`].
     Written(Vec<(usize, u64)>),
 }
@@ -102,6 +112,17 @@ pub struct MountState {
     pub journal: Option<JournalState>,
     /// The reason why its last journal has ended, or does not reach the standby.
     pub error: Option<String>,
+    /// Its history, unless that has ended.
+    pub history: Option<HistoryState>,
+}
+
+/// A history that continues.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HistoryState {
+    /// The position after its last change.
+    pub end: HistoryMark,
+    /// The position before which its files are complete.
+    pub closed: u64,
 }
 
 /// A journal that continues.

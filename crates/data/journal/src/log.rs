@@ -23,7 +23,7 @@ const AHEAD: usize = 256 << 10;
 /// Name of a segment that waits for its next use.
 const SPARE: &str = "spare";
 /// Free bytes that the disk must keep, for the replay and for everything else on the node.
-const RESERVE: u64 = 4 * skep_types::host::MIN_FREE_SPACE;
+pub(crate) const RESERVE: u64 = 4 * skep_types::host::MIN_FREE_SPACE;
 
 /// The segment that gets the next frames.
 #[derive(Debug)]

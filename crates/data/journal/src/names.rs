@@ -128,6 +128,19 @@ pub(crate) struct Names {
 }
 
 impl Names {
+    /// Reads the pieces of [`base_names`] for one volume, whose directory now has another name. Files may be left out.
+    pub(crate) fn of_volume(pieces: &[Vec<u8>], top: &[u8], has: impl Fn(FileKey) -> bool) -> io::Result<Self> {
+        let mut names = Self::default();
+        for piece in pieces {
+            let checkpoint =
+                decode(&mut piece.as_slice()).filter(|read| read.names.iter().all(|(_, name, _)| is_name(&name.0)));
+            for (dir, name, target) in checkpoint.ok_or_else(|| invalid("malformed names"))?.names {
+                names.set((dir, if dir == FileKey::TOP { top.into() } else { name.0 }), target.filter(|target| has(target.0)));
+            }
+        }
+        Ok(names)
+    }
+
     pub(crate) fn get(&self, place: &Place) -> Option<Target> {
         self.targets.get(place).copied()
     }

@@ -45,7 +45,8 @@ pub struct Naming(pub FileKey, pub Bytes, pub Option<FileKey>);
 /// A change of a volume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    /// None. The first record, whose acknowledgement shows that the standby receives the journal.
+    /// None. The first record, whose acknowledgement shows that the standby receives the journal. In a history, it shows that no earlier
+    /// change is missing.
     Begin,
     /// A new file with its first name. The data describe it.
     Create(Naming),
@@ -91,6 +92,24 @@ pub struct Record {
     pub change: Change,
     /// The times that files have after it.
     pub modified: Vec<(FileKey, Modified)>,
+}
+
+impl Record {
+    /// Returns the record for a journal with only its volume.
+    pub(crate) fn alone(mut self) -> Self {
+        let keys = match &mut self.change {
+            Change::Begin => Vec::new(),
+            Change::Create(Naming(dir, _, file)) => std::iter::once(dir).chain(file).collect(),
+            Change::Names(all) => all.iter_mut().flat_map(|Naming(dir, _, file)| std::iter::once(dir).chain(file)).collect(),
+            Change::Describe(file)
+            | Change::Write(file, _)
+            | Change::Resize { file, .. }
+            | Change::CompareData { file, .. }
+            | Change::CompareNames(file, _) => vec![file],
+        };
+        keys.into_iter().chain(self.modified.iter_mut().map(|(file, _)| file)).for_each(|key| key.0 = 0);
+        self
+    }
 }
 
 /// Returns the hash of a directory's names, which must be in byte order.
@@ -215,12 +234,18 @@ impl Draft {
     /// Returns the frame for a position in a journal.
     #[must_use]
     pub fn place(mut self, journal: JournalId, position: u64) -> Vec<u8> {
+        self.at(journal, position);
+        self.bytes
+    }
+
+    /// Like [`place`](Self::place), for a change that another journal gets, too.
+    pub(crate) fn at(&mut self, journal: JournalId, position: u64) -> &[u8] {
         // Both fit, because the frame has at most `MAX_FRAME` bytes.
         let (record, data) = ((self.record as u32).into(), ((self.bytes.len() - HEAD - self.record) as u32).into());
         let mut head = Head { record, data, ..Head::barrier(journal, position) };
-        head.check = head.checksum(self.body).into();
+        head.check = head.checksum(self.body.clone()).into();
         self.bytes[..HEAD].copy_from_slice(head.as_bytes());
-        self.bytes
+        &self.bytes
     }
 }
 

@@ -9,6 +9,8 @@
 //! Only the names before and after a segment matter, so a file that lives shorter is never written.
 
 mod plan;
+pub(crate) mod playback;
+pub(crate) mod preview;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -74,6 +76,13 @@ fn open_directory(root: &OwnedFd, path: &[u8]) -> Result<OwnedFd, Errno> {
     open_path(root, path, OFlags::RDONLY | OFlags::DIRECTORY)
 }
 
+/// Returns the directory for the names that the segment at a position removes, if there are any.
+fn open_aside(dir: &Path, start: u64, plan: &Plan) -> io::Result<Option<OwnedFd>> {
+    let path = dir.join(format!("{ASIDE}{start}"));
+    let open = || unless(ErrorKind::AlreadyExists, fs::create_dir(&path)).and_then(|()| Ok(open_root(&path)?));
+    (!plan.removals.is_empty()).then(open).transpose()
+}
+
 impl Replay {
     pub(crate) fn open(journal: JournalId, dir: &Path, files: &Path, is_resumed: bool) -> io::Result<Self> {
         let (checkpoints, names) = Checkpoints::open(dir)?;
@@ -106,19 +115,15 @@ impl Replay {
         }
         let records = frames.iter().map(|(head, frame)| head.content(frame)).collect::<io::Result<Vec<_>>>()?;
         let plan = Plan::new(&mut self.names, &records)?;
-        let aside = self.dir.join(format!("{ASIDE}{}", segment.start));
-        if !plan.removals.is_empty() {
-            unless(ErrorKind::AlreadyExists, fs::create_dir(&aside))?;
-        }
-        let moved = if plan.removals.is_empty() { None } else { Some(open_root(&aside)?) };
+        let moved = open_aside(&self.dir, segment.start, &plan)?;
         let mut step = Step::new(&self.files, &self.names, &plan);
         if let Some(moved) = moved.as_ref().filter(|_moved| !progress.is_gathered) {
             step.gather(moved, &self.dir)?;
             self.checkpoints.store(Progress { is_gathered: true, ..progress }, &self.names, [].iter())?;
         }
-        plan.additions.iter().try_for_each(|addition| step.attempt(|step| step.add(addition, moved.as_ref(), &records)))?;
-        step.change_files(&records, self.is_resumed)?;
-        let difference = step.difference.or_else(|| plan.difference.clone());
+        let changed = step.place(moved.as_ref(), &records, self.is_resumed)?;
+        step.sync_all(changed)?;
+        let difference = step.into_difference();
         self.checkpoints.store(Progress { position: segment.end, is_gathered: false }, &self.names, plan.changed.iter())?;
         self.checkpoints.shrink(&self.names)?;
         self.is_resumed = false;
@@ -141,6 +146,10 @@ struct Step<'a> {
 impl<'a> Step<'a> {
     fn new(files: &'a OwnedFd, names: &'a Names, plan: &'a Plan) -> Self {
         Self { files, names, plan, dir: None, open: BTreeMap::new(), difference: None }
+    }
+
+    fn into_difference(self) -> Option<String> {
+        self.difference.or_else(|| self.plan.difference.clone())
     }
 
     /// Makes a change. If a file is missing or has another type, the rest of the copy is still brought up to date.
@@ -240,8 +249,14 @@ impl<'a> Step<'a> {
         Ok(&self.open[&key])
     }
 
-    /// Applies everything except the names, and writes the result to the disk.
-    fn change_files(&mut self, records: &[(Record, &[u8])], is_resumed: bool) -> io::Result<()> {
+    /// Adds the new names, and applies everything else. Returns the changed files.
+    fn place(
+        &mut self,
+        aside: Option<&OwnedFd>,
+        records: &[(Record, &[u8])],
+        is_resumed: bool,
+    ) -> io::Result<BTreeSet<FileKey>> {
+        self.plan.additions.iter().try_for_each(|addition| self.attempt(|step| step.add(addition, aside, records)))?;
         let mut times: BTreeMap<FileKey, Modified> = BTreeMap::new();
         let mut changed: BTreeSet<FileKey> = self.plan.additions.iter().map(|addition| addition.place.0).collect();
         for (index, (record, data)) in records.iter().enumerate() {
@@ -264,6 +279,10 @@ impl<'a> Step<'a> {
             })?;
             changed.insert(file);
         }
+        Ok(changed)
+    }
+
+    fn sync_all(&mut self, changed: BTreeSet<FileKey>) -> io::Result<()> {
         if changed.len() > FEW {
             return Ok(syncfs(open_directory(self.files, b"")?)?);
         }

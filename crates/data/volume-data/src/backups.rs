@@ -4,7 +4,9 @@ mod choose;
 mod command;
 mod copy;
 mod dump;
+mod files;
 mod frozen;
+mod history;
 mod locked;
 mod make;
 mod node;
@@ -25,13 +27,14 @@ use skep_backup::{Backup, CheckedBackup, Counters, DirectoryStorage, Keep, Repos
 use skep_engine::Engine;
 use skep_engine::error::{EngineError, Result, conflict, internal, invalid, not_found};
 use skep_engine_api::{BackupInfo, BackupTarget};
+use skep_types::OriginId;
 use skep_types::container::VolumeInfo;
 use skep_types::host::Progress;
 use skep_types::stored_backup::StoredBackup;
-use skep_types::{OriginId, Time};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
+pub(crate) use history::HistoryTarget;
 use make::{Making, Tree};
 pub(crate) use node::HostedBackups;
 pub(crate) use ordered::OrderedBackups;
@@ -53,10 +56,6 @@ fn origin_of(backup: &Backup) -> OriginId {
     backup.origin.parse().unwrap_or_default()
 }
 
-fn time_of(backup: &Backup) -> Time {
-    Time::from_unix_seconds(u64::try_from(backup.time).unwrap_or(0))
-}
-
 /// Returns the time of a backup as `--at` accepts it.
 fn time_text(backup: &Backup) -> String {
     jiff::Timestamp::from_second(backup.time).unwrap_or_default().to_string()
@@ -66,7 +65,7 @@ fn time_text(backup: &Backup) -> String {
 fn stored(volume: &str, backup: &Backup) -> StoredBackup {
     StoredBackup {
         volume: volume.to_owned(),
-        time: time_of(backup),
+        time: backup.moment(),
         origin: origin_of(backup),
         size: backup.size,
         sent: backup.sent,
@@ -241,7 +240,8 @@ fn info(volume: &str, backup: Backup) -> BackupInfo {
     };
     BackupInfo {
         volume: volume.to_owned(),
-        time: time_of(&backup),
+        time: backup.moment(),
+        history_until: None,
         origin: origin_of(&backup),
         host: backup.host,
         files: backup.files,
@@ -313,12 +313,16 @@ pub(crate) async fn check(volume: String, target: BackupTarget) -> Result<Vec<Ba
 }
 
 fn listed(volume: &str, repository: &Repository) -> io::Result<Vec<BackupInfo>> {
-    Ok(repository.backups()?.into_iter().map(|backup| info(volume, backup)).collect())
+    let backups = repository.backups()?;
+    let reaches = history::reaches(repository, &Vec::from_iter(&backups), None)?;
+    Ok(backups.into_iter().zip(reaches).map(|(backup, reach)| reach.add_to(info(volume, backup))).collect())
 }
 
 fn checked(volume: &str, repository: &Repository, counters: &Counters) -> io::Result<Vec<BackupInfo>> {
     let (checked, unmarked) = repository.check(counters)?;
-    let mut found: Vec<_> = checked.into_iter().map(|checked| checked_info(volume, checked)).collect();
+    let reaches = history::reaches(repository, &Vec::from_iter(checked.iter().map(|checked| &checked.backup)), Some(counters))?;
+    let mut found =
+        Vec::from_iter(checked.into_iter().zip(reaches).map(|(checked, reach)| reach.add_to(checked_info(volume, checked))));
     if let Some(error) = unmarked {
         for info in found.iter_mut().filter(|info| !info.damaged_packs.is_empty()) {
             info.damage += &format!("; the next backup may use the same packs, because they were not marked: {error}");

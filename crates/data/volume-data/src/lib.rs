@@ -7,6 +7,7 @@
 
 mod api;
 mod backups;
+mod histories;
 pub mod moving;
 pub mod standby;
 

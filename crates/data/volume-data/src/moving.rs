@@ -25,6 +25,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use crate::backups::{HostedBackups, OrderedBackups};
+use crate::histories::Histories;
 use crate::standby::Standbys;
 use cancelled::CancelledMoves;
 pub(crate) use channel::{PieceReader, reason_of, send_pass};
@@ -64,6 +65,7 @@ pub struct VolumeMoves {
     cancelled: CancelledMoves,
     backups: OrderedBackups,
     hosted: HostedBackups,
+    histories: Histories,
     /// The standbys in which this host has a part. Their orders and passes arrive here, too.
     pub standbys: Arc<Standbys>,
 }
@@ -108,6 +110,7 @@ impl VolumeMoves {
         let cancelled = CancelledMoves::default();
         let backups = OrderedBackups::default();
         let hosted = HostedBackups::default();
+        let histories = Histories::new(Arc::clone(&engine));
         let standbys = Standbys::new(Arc::clone(&engine), Arc::clone(&images), free);
         Arc::new(Self {
             engine,
@@ -119,6 +122,7 @@ impl VolumeMoves {
             cancelled,
             backups,
             hosted,
+            histories,
             standbys,
         })
     }
@@ -130,8 +134,12 @@ impl VolumeMoves {
         let _ = self.swarm.set(swarm);
     }
 
-    /// Deletes replaced files whose time is over, and the files of abandoned moves, as long as the daemon runs.
+    /// Deletes replaced files whose time is over, and the files of abandoned moves and histories, as long as the daemon runs.
     pub async fn expire(self: Arc<Self>) {
+        tokio::join!(self.expire_files(), self.histories.expire());
+    }
+
+    async fn expire_files(&self) {
         loop {
             let abandoned = {
                 let mut incoming = lock(&self.incoming);
@@ -217,6 +225,14 @@ impl VolumeMoves {
                 self.hosted.accept(&self.engine.config().data_root, id, (&service, volumes), from).map(|()| complete)
             }
             VolumeAction::Standbys(orders) => Ok(VolumeReport { standbys: self.standbys.order(*orders).await?, ..complete }),
+            VolumeAction::Histories(orders) => {
+                orders.iter().flat_map(|order| &order.volumes).try_for_each(|name| skep_engine::volumes::check_name(name))?;
+                Ok(VolumeReport { histories: self.histories.order(orders).await.into_iter().collect(), ..complete })
+            }
+            VolumeAction::FlushHistory => {
+                self.histories.flush(&volumes).await;
+                Ok(complete)
+            }
             VolumeAction::Release => {
                 self.backups.forget(id);
                 self.hosted.forget(id);

@@ -67,12 +67,26 @@ impl Keys {
 }
 
 impl Mount {
-    /// Adds the record of a change that was made. If that fails, the journal ends, because it would lack the change.
+    /// Adds the record of a change that was made. If that fails, the journal and the history end, because they would lack the change.
     pub(crate) fn record(&self, describe: impl FnOnce(Keys) -> io::Result<Option<Draft>>) {
-        let Some(journal) = self.journal() else { return };
-        match describe(Keys(journal.volume)) {
-            Ok(draft) => draft.into_iter().for_each(|draft| journal.link.append(journal.id, draft)),
-            Err(error) => journal.link.end(journal.id, Some(format!("describe a change: {error}"))),
+        let journal = self.journal();
+        if journal.is_none() && self.history().is_none() {
+            return;
+        }
+        let mut described = describe(Keys(journal.as_ref().map_or(0, |journal| journal.volume)));
+        self.change_history(|spool| match &mut described {
+            Ok(draft) => draft.iter_mut().try_for_each(|draft| spool.append(draft)),
+            Err(error) => Err(io::Error::other(error.to_string())),
+        });
+        if let Some(journal) = journal {
+            journal.add(described);
+        }
+    }
+
+    /// Adds a record with which the standby checks its copy.
+    pub(crate) fn record_comparison(&self, describe: impl FnOnce(Keys) -> io::Result<Option<Draft>>) {
+        if let Some(journal) = self.journal() {
+            journal.add(describe(Keys(journal.volume)));
         }
     }
 

@@ -99,11 +99,13 @@ impl Comparison {
         let dir = (kind == FileType::Directory).then(open).transpose()?;
         dir.as_ref().map(list).transpose()?;
         let _exclusive = mount.changes.write().unwrap_or_else(PoisonError::into_inner);
-        mount.record(|keys| keys.describe(item));
+        mount.record_comparison(|keys| keys.describe(item));
         let Some(dir) = dir else { return Ok(()) };
         let (stat, names) = (fstat(&dir)?, list(&dir)?);
         let hash = hash_names(names.iter().map(|name| name.as_bytes()));
-        mount.record(|keys| keys.of(&stat).map(|key| draft(Change::CompareNames(key, hash), Vec::new(), &[])).transpose());
+        mount.record_comparison(|keys| {
+            keys.of(&stat).map(|key| draft(Change::CompareNames(key, hash), Vec::new(), &[])).transpose()
+        });
         self.directories.push((dir, names));
         Ok(())
     }
@@ -132,6 +134,6 @@ fn compare_part(mount: &Mount, file: &File, offset: u64) -> io::Result<usize> {
     part.truncate(usize::try_from(stat.st_size.cast_unsigned().saturating_sub(offset)).unwrap_or(PART));
     file.read_exact_at(&mut part, offset)?;
     let change = |file| Change::CompareData { file, offset, length: PART as u32, hash: hash_data(&part) };
-    mount.record(|keys| keys.of(&stat).map(|key| draft(change(key), Vec::new(), &[])).transpose());
+    mount.record_comparison(|keys| keys.of(&stat).map(|key| draft(change(key), Vec::new(), &[])).transpose());
     Ok(part.len())
 }

@@ -19,6 +19,7 @@ mod changes;
 mod compare;
 mod delay;
 mod gate;
+mod history;
 mod keeper;
 mod link;
 mod memory;

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 use fuse_abi::linux::fuse_out_header;
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
+use skep_journal::spool::Spool;
 use skep_types::journal::SyncRule;
 use skep_types::sync::lock;
 use zerocopy::IntoBytes;
@@ -70,6 +71,7 @@ pub(crate) struct Mount {
     pub(crate) nodes: Nodes,
     pub(crate) gate: Gate,
     pub(crate) replica: Mutex<Replica>,
+    pub(crate) spool: Mutex<Option<Spool>>,
     pub(crate) delay: Arc<Delay>,
     pub(crate) watchers: Watchers,
     pub(crate) memory: &'static Memory,
@@ -97,6 +99,7 @@ impl Mount {
             settings,
             busy: Mutex::default(),
             replica: Mutex::new(Replica::new(rule)),
+            spool: Mutex::default(),
             delay: Arc::default(),
             watchers: Watchers::default(),
             memory: shared.memory,

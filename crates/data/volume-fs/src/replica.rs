@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use skep_journal::control::{JournalState, MountState};
+use skep_journal::record::Draft;
 use skep_types::JournalId;
 use skep_types::journal::SyncRule;
 use skep_types::sync::lock;
@@ -21,6 +22,16 @@ pub(crate) struct Journal {
     pub(crate) link: Arc<Link>,
     /// Position of the volume in the journal's list.
     pub(crate) volume: u16,
+}
+
+impl Journal {
+    /// Adds the record of a change, or ends the journal if there is none.
+    pub(crate) fn add(&self, described: io::Result<Option<Draft>>) {
+        match described {
+            Ok(draft) => draft.into_iter().for_each(|draft| self.link.append(self.id, draft)),
+            Err(error) => self.link.end(self.id, Some(format!("describe a change: {error}"))),
+        }
+    }
 }
 
 /// The end of a journal at the start of a sync call.
@@ -171,6 +182,7 @@ impl Mount {
             delay: self.delay.total(),
             journal: replica.journal.as_ref().and_then(describe),
             error: replica.journal.as_ref().map_or_else(|| replica.error.clone(), |journal| journal.link.error()),
+            history: self.history(),
         }
     }
 }

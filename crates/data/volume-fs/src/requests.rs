@@ -74,6 +74,10 @@ impl Client<'_> {
         found.map(|journal| journal.link).ok_or_else(|| io::Error::other("the journal has ended"))
     }
 
+    fn take_held(&mut self) -> io::Result<Held> {
+        self.held.take().ok_or_else(|| io::Error::other("no volume is held"))
+    }
+
     fn answer(&mut self, request: Request) -> io::Result<Response> {
         let server = self.server;
         match request {
@@ -111,8 +115,7 @@ impl Client<'_> {
                 self.held = Some(Held::new(mounts, Instant::now() + limit)?);
             }
             Request::Begin { journal, group, peer } => {
-                let (held, _turn) =
-                    (self.held.take().ok_or_else(|| io::Error::other("no volume is held"))?, lock(&server.last));
+                let (held, _turn) = (self.take_held()?, lock(&server.last));
                 // The comparison also adds records.
                 let _unchanged = Vec::from_iter(held.mounts.iter().map(|mount| mount.changes.write()));
                 held.mounts.iter().filter_map(|mount| mount.journal()).for_each(|old| old.link.end(old.id, None));
@@ -123,6 +126,13 @@ impl Client<'_> {
                 return Ok(self.link(journal)?.flush(journal, limit)?.map_or(Response::Done, Response::Synced));
             }
             Request::End(journal) => self.link(journal).into_iter().for_each(|link| link.end(journal, None)),
+            Request::Record(new, spools) => {
+                let (held, _turn, time) = (self.take_held()?, lock(&server.last), skep_types::clock::now());
+                let mark = |mount: &Arc<Mount>| Some((mount.volume.clone(), mount.mark_history(new, &spools, time)?));
+                return Ok(Response::Recording(time, held.mounts.iter().filter_map(mark).collect()));
+            }
+            Request::Cut(volumes) => volumes.iter().flat_map(|volume| self.find(volume)).for_each(|mount| mount.cut_history()),
+            Request::EndHistory(volume) => drop(self.find(&volume).map(|mount| mount.take_history())),
             Request::Watch(volume) => {
                 let mount = self.find(&volume)?;
                 self.watcher = Some((mount.id, mount.watchers.add()));

@@ -13,7 +13,10 @@ use std::time::{Duration, Instant};
 use rustix::event::{PollFd, PollFlags, Timespec, epoll, poll};
 use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::process::{Signal, getpid, kill_process};
+use serde::{Deserialize, Serialize};
 use skep_journal::control::with_socket;
+use skep_journal::spool::Spool;
+use skep_types::sync::lock;
 
 use crate::keeper::{Keeper, Key, PROGRAM, prepare_process};
 use crate::link::{Link, SavedLink};
@@ -44,6 +47,14 @@ pub(crate) struct Server {
     mounts: RwLock<BTreeMap<u64, Arc<Mount>>>,
     /// The number of the last mount. Locked while mounts or journals begin or end at the daemon's request.
     pub(crate) last: Mutex<u64>,
+}
+
+/// The journals for the server that follows an upgrade.
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Saved {
+    links: Vec<SavedLink>,
+    /// By the number of their mount.
+    histories: BTreeMap<u64, Spool>,
 }
 
 /// Ends the process at once. The keeper starts the next one.
@@ -131,6 +142,8 @@ impl Server {
 
     /// Closes the descriptors of a mount. Calls on it fail from now on.
     pub(crate) fn forget(&self, mount: &Mount) {
+        // The daemon takes the files of a history for complete as soon as it misses the mount.
+        drop(mount.take_history());
         self.mounts.write().unwrap_or_else(PoisonError::into_inner).remove(&mount.id);
         mount.journal().into_iter().for_each(|journal| journal.link.end(journal.id, None));
         self.release(mount.id);
@@ -149,7 +162,7 @@ impl Server {
         // After the first change, they are outdated.
         keeper.release(JOURNALS);
         for id in BTreeSet::from_iter(keeper.keys().into_iter().map(|[mount, _]| mount).filter(|mount| *mount != 0)) {
-            *skep_types::sync::lock(&self.last) = id;
+            *lock(&self.last) = id;
             match Mount::open(id, &self.shared) {
                 Ok(mount) => self.add(&mount),
                 // The previous server has died while it mounted or unmounted it.
@@ -159,9 +172,9 @@ impl Server {
         }
         let mounts = self.mounts.read().unwrap_or_else(PoisonError::into_inner).clone();
         // Journals that this release cannot read end, as after a crash.
-        for link in saved.and_then(|bytes| skep_msgpack::from_slice::<Vec<SavedLink>>(&bytes).ok()).unwrap_or_default() {
-            Link::resume(link, &mounts, self.dial)?;
-        }
+        let Saved { links, mut histories } = saved.and_then(|bytes| skep_msgpack::from_slice(&bytes).ok()).unwrap_or_default();
+        links.into_iter().try_for_each(|link| Link::resume(link, &mounts, self.dial))?;
+        mounts.values().for_each(|mount| *lock(&mount.spool) = histories.remove(&mount.id));
         self.pool.recover(self)?;
         self.pool.grow(self)?;
         mounts.values().for_each(|mount| mount.gate.release());
@@ -181,7 +194,8 @@ impl Server {
         let _unchanged = Vec::from_iter(mounts.iter().map(|mount| mount.changes.write()));
         let mut file = File::from(memfd_create("journals", MemfdFlags::CLOEXEC)?);
         let links = Vec::from_iter(self.links().iter().map(|link| link.save()));
-        file.write_all(&skep_msgpack::to_vec(&links).map_err(io::Error::other)?)?;
+        let histories = mounts.iter().filter_map(|mount| Some((mount.id, mount.take_history()?))).collect();
+        file.write_all(&skep_msgpack::to_vec(&Saved { links, histories }).map_err(io::Error::other)?)?;
         self.shared.keeper.hold(PROGRAM, OwnedFd::from(program));
         self.shared.keeper.hold(JOURNALS, OwnedFd::from(file));
         restart();

@@ -201,7 +201,12 @@ pub(crate) fn backup(bytes: &[u8]) {
     let Ok(repository) = Repository::open(Arc::clone(&storage), "v", KEY) else { return };
     for backup in repository.backups().unwrap_or_default() {
         let mut files = TreeReceiver::new(place.inside());
-        if repository.restore(&backup, &mut files, &Counters::default()).is_ok_and(|losses| losses.is_empty()) && !has_key {
+        if repository
+            .tree(&backup)
+            .and_then(|tree| tree.restore(&mut files, &Counters::default()))
+            .is_ok_and(|losses| losses.is_empty())
+            && !has_key
+        {
             assert_eq!(files.digest(), Some(list.digest()), "a restore without losses has other files");
         }
         place.check();

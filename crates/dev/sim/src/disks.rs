@@ -216,6 +216,8 @@ fn carry_out(world: &World, host: usize, order: VolumeOrder) -> Result<VolumeRep
     }
     let mut all = world.disks.lock();
     let state = match action {
+        // Simulated volumes have no history.
+        VolumeAction::Histories(_) | VolumeAction::FlushHistory => OrderState::Complete,
         VolumeAction::Inspect => return Ok(all.hosts[host].inspect(&volumes)),
         VolumeAction::Send { to, goal, .. } => moves::send(world, &mut all, (host, to), id, &volumes, goal),
         VolumeAction::BackUp(order) => return Ok(all.back_up((host, id), &volumes, &order, world.now())),

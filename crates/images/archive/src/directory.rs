@@ -156,6 +156,23 @@ impl Directory {
         &self.path
     }
 
+    /// Writes all changed pages of its file system.
+    ///
+    /// # Errors
+    /// Those of the file system.
+    pub fn flush(&self) -> io::Result<()> {
+        Ok(rustix::fs::syncfs(crate::root::reopen(self.fd())?)?)
+    }
+
+    /// Returns the free space of its file system in bytes. Some file servers report no sizes.
+    ///
+    /// # Errors
+    /// Those of the file system.
+    pub fn free(&self) -> io::Result<Option<u64>> {
+        let disk = rustix::fs::fstatvfs(self.fd())?;
+        Ok((disk.f_blocks > 0).then(|| disk.f_bavail.saturating_mul(disk.f_frsize)))
+    }
+
     pub(crate) fn fd(&self) -> &OwnedFd {
         &self.fd
     }

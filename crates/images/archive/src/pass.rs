@@ -11,6 +11,7 @@
 mod content;
 mod frame;
 mod list;
+mod merge;
 mod receive;
 mod scan;
 mod send;
@@ -21,6 +22,7 @@ pub use frame::{Frame, FrameOutput, NOTHING};
 pub use list::{
     BlockHash, Digest, Entry, FileList, HOLE, Kind, MAX_BLOCKS, MAX_FILES, block_size, count, hash, is_changed, removed,
 };
+pub use merge::{Merge, is_within};
 pub use receive::{TreeReceiver, create_entry, update_entry};
 pub use scan::{describe_entry, open_path};
 pub use send::{OpenPass, TreeSender};

@@ -27,7 +27,10 @@ pub struct BackupBody {
     /// Restores into this directory instead of the volume.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub directory: String,
-    /// Selects the newest backup until this time, in seconds since 1970.
+    /// For the managers' `files` and `paths`: paths inside of the volume.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub paths: Vec<String>,
+    /// Selects the files of this time, in seconds since 1970, or else the newest ones before it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<u64>,
     /// Selects backups with this origin.
@@ -87,6 +90,9 @@ pub struct Backup {
     pub size: Option<u64>,
     /// Bytes that the target did not have.
     pub sent: u64,
+    /// Its history has each second from `Time` until then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub history_until: Option<String>,
     /// Name of the host that has made it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,
@@ -123,8 +129,25 @@ pub struct BackupWork {
     pub services: Vec<VolumeUser>,
     /// The listed, chosen or new backups.
     pub backups: Vec<Backup>,
-    /// Number of older backups beyond the limit of a list.
+    /// For `files`: the entries of the directory, or the one file.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub files: Vec<BackupFile>,
+    /// Number of older backups, or further files, beyond the limit of a list.
     pub omitted: u64,
+}
+
+/// An entry of a directory in a backup.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct BackupFile {
+    /// Its name.
+    pub name: String,
+    /// False for all other kinds.
+    pub is_directory: bool,
+    /// Bytes of a regular file.
+    pub size: u64,
+    /// Time of its last change.
+    pub modified: String,
 }
 
 /// A service that mounts a volume.

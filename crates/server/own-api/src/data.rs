@@ -36,8 +36,8 @@ pub struct DataProblem {
     /// Name of the volume, backup or task, or the path of a mount.
     pub object: String,
     /// `holder-away`, `files-missing`, `no-backup`, `first-backup`, `backup-failed`, `backup-unusable`, `backup-overdue`,
-    /// `backup-on-holder`, `backup-unconfirmed`, `backup-warning`, `no-standby`, `standby-failed`, `standby-late`, `standby-outdated`,
-    /// `standby-periodic`, `standby-closed`, `standby-unfit`, `standby-blocked`, `directory-changed`, `bind-mount`,
+    /// `history-late`, `backup-on-holder`, `backup-unconfirmed`, `backup-warning`, `no-standby`, `standby-failed`, `standby-late`,
+    /// `standby-outdated`, `standby-periodic`, `standby-closed`, `standby-unfit`, `standby-blocked`, `directory-changed`, `bind-mount`,
     /// `anonymous-volume` or `volume-per-node`.
     pub reason: String,
     /// Its effect on the data.
@@ -118,6 +118,8 @@ pub struct BackupData {
     pub time: Option<String>,
     /// Bytes in its files.
     pub size: u64,
+    /// Each second from then on can be restored, but at most those of the last 24 hours. `null` without a history.
+    pub history_since: Option<String>,
     /// True if no task has used the files since.
     pub is_unchanged: bool,
     /// True while one is being made.

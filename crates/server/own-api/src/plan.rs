@@ -57,8 +57,11 @@ pub struct StackBody {
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
 pub struct RestoreBody {
-    /// Selects the newest backups until this time, in seconds since 1970.
+    /// Selects the files of this time, in seconds since 1970, or else the newest ones before it.
     pub until: Option<u64>,
+    /// Selects instead the last files of the deploy with this number. If it is empty, those from before the latest deploy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deploy: Option<String>,
     /// By volume: selects backups with this origin.
     pub origins: BTreeMap<String, String>,
     /// The backups in `Restores` of an earlier plan. Newer ones do not replace them.

@@ -26,7 +26,7 @@ const FIRST_REPORT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(50);
 
 const FLAGS: &str = "
-    --at string Use the last backups until this time
+    --at string Recover the stacks and files of this time
     --endpoint string URL of an S3 server other than that of AWS
     --from string Directory, or s3://BUCKET/PREFIX (default: the target in the key file)
     --key string File that skep protect has written (default skep-recovery.key, or the only one below ~/.config/skep)

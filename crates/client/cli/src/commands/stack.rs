@@ -68,9 +68,10 @@ const ROLLBACK: &str = "
     --prune bool Remove services that the earlier deploy did not have
     -q --quiet bool Suppress progress output
     --wait bool Wait until all services have converged (same as --detach=false)
-    -y --yes bool Do not ask before protections are removed, or services get other volumes";
+    --with-data bool Also return the volumes to the moment before the undone deploy, and remove its new services
+    -y --yes bool Do not ask before protections are removed, or services get other volumes or files";
 const RESTORE: &str = "
-    --at string Restore the last backups until this time
+    --at string Restore the files and the version of this time, such as '10 minutes ago'
     --origin list* Choose the backups of a volume that has several origins, with VOLUME=ORIGIN
     -y --yes bool Do not prompt for confirmation";
 const START: &str = "-y --yes bool Do not ask before a volume with backups starts empty";
@@ -120,7 +121,7 @@ pub const GROUP: Command = Command::group(
             &[ROLLBACK],
             |a, m| Box::pin(history::rollback(a, m)),
         )
-        .with_examples(&["stack history app", "stack rollback --detach=false app 3"]),
+        .with_examples(&["stack history app", "stack rollback --detach=false app 3", "stack rollback --with-data app"]),
         Command::new(
             "logs",
             "[OPTIONS] STACK",
@@ -146,7 +147,7 @@ pub const GROUP: Command = Command::group(
             &[RESTORE],
             |a, m| Box::pin(restore::restore(a, m)),
         )
-        .with_examples(&["stack restore shop", "stack restore --at 2026-12-19 shop"]),
+        .with_examples(&["stack restore shop", "stack restore --at '10 minutes ago' shop"]),
         key::GROUP,
         Command::new("start", "STACK", "Start a stopped stack", Arity::Exactly(1), &[START], |a, m| {
             Box::pin(stop::start(a, m))

@@ -4,6 +4,7 @@ pub(in crate::commands) mod backup;
 mod copies;
 mod copy;
 mod directories;
+mod files;
 mod list;
 pub(in crate::commands) mod moving;
 mod old_copies;
@@ -74,11 +75,13 @@ const BACKUPS: &str = "
     --prune bool Free the space that no backup needs
     --until string With --prune: delete the backups until this time
     -y --yes bool Do not prompt for confirmation";
+const MOMENT: &str = "
+    --at string Use the files of this time, such as '10 minutes ago' (default: the last backup)
+    --origin string Use a backup with this origin";
 const RESTORE: &str = "
     --alone bool Leave the other volumes of its services as they are
-    --at string Restore the last backup until this time
     --kept string Restore the replaced files with this ID instead of a backup
-    --origin string Restore a backup with this origin
+    --path list* Restore only this file or directory, while the services keep running
     --repin bool Bind the services to the node if a constraint binds them to the previous one
     --to string Restore to an empty directory instead of the volume
     -y --yes bool Do not prompt for confirmation";
@@ -162,15 +165,25 @@ pub const GROUP: Command = Command::group(
             "volume backups --prune --until 2026-06-30 shop_pgdata",
         ]),
         Command::new(
+            "files",
+            "[OPTIONS] VOLUME [PATH]",
+            "List files in the backups of a volume",
+            Arity::Between(1, 2),
+            &[FORMAT, FROM, MOMENT, NODE, TARGET],
+            |a, m| Box::pin(suggesting(a, m, files::ls(a, m))),
+        )
+        .with_examples(&["volume files shop_uploads 2027 --at '1 hour ago'"]),
+        Command::new(
             "restore",
             "[OPTIONS] [VOLUME]",
             "Restore a volume, or a directory, from a backup",
             Arity::AtMost(1),
-            &[FROM, NODE, RESTORE, TARGET],
+            &[FROM, MOMENT, NODE, RESTORE, TARGET],
             |a, m| Box::pin(suggesting(a, m, restore::run(a, m))),
         )
         .with_examples(&[
-            "volume restore shop_pgdata",
+            "volume restore shop_pgdata --at '10 minutes ago'",
+            "volume restore shop_uploads --path 2027/a.jpg",
             "volume restore pgdata --from /mnt/nas/backups --key backup.key --at 2026-12-19",
         ]),
         Command::new("prune", "[OPTIONS]", "Remove unused local volumes", Arity::None, &[FILTER_LONG, PRUNE], |a, m| {

@@ -51,5 +51,9 @@ pub(super) async fn answer(
         }
         Ok((Transaction::new(now, reads, ops), answer))
     };
-    Ok(ControlResponse::Backups(Box::new(shared.decide(decide).await?)))
+    let answer = shared.decide(decide).await?;
+    if answer.mark != mark {
+        shared.backup_requested.notify_one();
+    }
+    Ok(ControlResponse::Backups(Box::new(answer)))
 }

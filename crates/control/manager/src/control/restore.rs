@@ -214,6 +214,7 @@ pub(super) async fn answer(shared: &Shared, request: &BackupRequest) -> Result<C
                 Reading::ToVolume if job.holder.is_some() => {
                     return Err(refused("a service uses the volume: try again".to_owned()));
                 }
+                Reading::Paths { directory: None, .. } if id.is_none() => require_files(&store, &request.volume, job.node.id)?,
                 // Only before the work begins: its files then count for the next task.
                 Reading::ToVolume if id.is_none() => {
                     if let Some(node) = awaited_on(&store, &request.volume).filter(|node| node.id != job.node.id) {
@@ -227,6 +228,11 @@ pub(super) async fn answer(shared: &Shared, request: &BackupRequest) -> Result<C
                     }
                 }
                 _ => {}
+            }
+            let has_time =
+                matches!(reading, Reading::Choose | Reading::ToDirectory(_) | Reading::Files(_) | Reading::Paths { .. });
+            if id.is_none() && request.until.is_some() && has_time {
+                flush_history(shared, &store, request, &job).await;
             }
             let id = id.unwrap_or_else(|| MoveId(shared.clock.new_id()));
             let report = read(shared, request, &job, id, Some(reading)).await?;
@@ -244,6 +250,31 @@ pub(super) async fn answer(shared: &Shared, request: &BackupRequest) -> Result<C
                 await_report(shared, job.node.id, &backup.volume, is_reported).await?;
             }
             Ok(job.answer(&store, id, report))
+        }
+    }
+}
+
+/// Fails unless changes of a node's files reach the tasks of a volume.
+fn require_files(store: &Store, volume: &str, node: NodeId) -> Result<(), ControlError> {
+    if let Some(record) = store.volume(volume).filter(|record| record.holder != node) {
+        let holder = store.node_name(record.holder);
+        return Err(refused(format!(
+            "the files of {volume} are on {holder}: restore them when it is ready, or use --to DIRECTORY"
+        )));
+    }
+    match in_progress(store, volume) {
+        Some(_) => Err(refused(format!("{volume} is being moved or restored: try again afterwards"))),
+        None => Ok(()),
+    }
+}
+
+/// Lets the holder send its latest changes. Without them, the answer has an earlier time.
+async fn flush_history(shared: &Shared, store: &Store, request: &BackupRequest, job: &Job) {
+    let holder = store.volume(&request.volume).and_then(|record| store.node(record.holder));
+    if let Some(node) = holder.filter(|node| node.state == NodeState::Ready && skep_plan::standby::has_journals(node)) {
+        let mut orders = Orders { shared, clients: &mut BTreeMap::new(), id: MoveId::default(), volumes: &job.volumes };
+        if let Err(error) = orders.send(node.id, VolumeAction::FlushHistory).await {
+            tracing::warn!(volume = request.volume, %error, "backups: the latest changes have not reached the target");
         }
     }
 }
@@ -303,7 +334,8 @@ async fn read(
     let origin = |name: &String| Some((name.clone(), store.volume(name)?.claim.files.origin()?));
     download.order.preferred = job.volumes.iter().filter_map(origin).collect();
     download.order.origins.extend(request.origin.map(|origin| (request.volume.clone(), origin)));
-    download.order.until = request.until;
+    let wants_latest = reading != Some(&Reading::Prune) && backups::is_lost(&store, &request.volume);
+    download.order.until = request.until.or(wants_latest.then_some(Time::LATEST));
     let keeper = download.keeper(job.node.id);
     let last = reading.map(|reading| VolumeAction::Read(Box::new(download.order), reading.clone()));
     let mut orders = Orders { shared, clients: &mut BTreeMap::new(), id, volumes: &job.volumes };

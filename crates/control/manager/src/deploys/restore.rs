@@ -17,7 +17,7 @@ use skep_types::object::NodeState;
 use skep_types::operation::{BackupSelection, RestoreAttempt, RestoreStage, StackRestore, VolumeRestore};
 use skep_types::restore::{BackupAnswer, BackupGoal, BackupRequest, RestoreSource};
 use skep_types::stack_plan::RestoreGoal;
-use skep_types::stored_backup::Reading;
+use skep_types::stored_backup::{Reading, StoredBackup};
 
 use super::{advance, latest};
 use crate::error::rpc;
@@ -32,6 +32,9 @@ const POLL: Duration = Duration::from_millis(100);
 pub(crate) async fn find_backups(shared: &Shared, store: &Store, stack: &str, goal: &RestoreGoal) -> RestoreGoal {
     let mut goal = goal.clone();
     let mut names = volumes_of(store, stack);
+    // All volumes are of one time, so the others follow a lost one.
+    let is_lost = names.iter().any(|name| skep_plan::backups::is_lost(store, name));
+    goal.selection.until = goal.selection.until.or(is_lost.then_some(Time::LATEST));
     // The first volume of a group chooses for all of them.
     names.sort_by_key(|name| !goal.selection.origins.contains_key(name));
     let mut chosen: Vec<VolumeRestore> = Vec::new();
@@ -41,7 +44,10 @@ pub(crate) async fn find_backups(shared: &Shared, store: &Store, stack: &str, go
         }
         let mut request = request(&name, &goal.selection);
         if let Some(shown) = goal.shown.iter().find(|backup| backup.volume == name) {
-            (request.until, request.origin) = (Some(shown.time), Some(shown.origin));
+            // A volume without a history has an earlier time than the others of its group.
+            let group = skep_plan::volume::tied(store, [name.clone()]).volumes;
+            let together = goal.shown.iter().filter(|backup| group.contains(&backup.volume)).chain([shown]);
+            (request.until, request.origin) = (StoredBackup::time_of(together), Some(shown.origin));
         }
         let found = choose(shared, &request, &chosen).await.map_err(|error| error.plain().to_owned());
         chosen.extend(found.iter().flatten().cloned());
@@ -104,7 +110,7 @@ async fn has_backups(shared: &Shared, request: &BackupRequest) -> Result<bool, C
         other => drop(other?),
     }
     let all = read(shared, request, Reading::List).await?.report;
-    Ok(all.omitted > 0 || all.listed.iter().any(|backup| backup.time <= request.until.unwrap_or(Time(i64::MAX))))
+    Ok(all.omitted > 0 || all.listed.iter().any(|backup| backup.time <= request.until.unwrap_or(Time::LATEST).last_instant()))
 }
 
 async fn call(shared: &Shared, request: &BackupRequest, goal: BackupGoal) -> Result<BackupAnswer, ControlError> {

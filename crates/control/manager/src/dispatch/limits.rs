@@ -122,6 +122,7 @@ pub(crate) fn limit_answer(report: &mut VolumeReport) {
     if let OrderState::Failed(text) | OrderState::Impossible(text) = &mut report.state {
         limit_text(text);
     }
+    report.histories.values_mut().flat_map(|history| &mut history.failure).for_each(|failure| limit_text(&mut failure.text));
     report.standbys.truncate(MAX_STANDBYS);
     report.standbys.iter_mut().flat_map(|standby| &mut standby.error).for_each(limit_text);
 }

@@ -122,7 +122,14 @@ impl Recovery<'_> {
         let preferred = volume.group.iter().filter_map(origin).collect();
         let mut origins = self.request.volume_origins.clone();
         origins.retain(|name, _| volume.group.contains(name));
-        Ok(FetchOrder { from, access, until: self.request.until, origins, preferred, ..FetchOrder::default() })
+        Ok(FetchOrder {
+            from,
+            access,
+            until: self.request.until.or(Some(skep_types::Time::LATEST)),
+            origins,
+            preferred,
+            ..FetchOrder::default()
+        })
     }
 
     /// Returns the missing volumes in the group of one.
@@ -182,7 +189,7 @@ impl Recovery<'_> {
             return Ok(());
         }
         let mut order = self.order(name)?;
-        order.until = chosen.iter().map(|backup| backup.time).max();
+        order.until = StoredBackup::time_of(&chosen);
         order.origins = chosen.iter().map(|backup| (backup.volume.clone(), backup.origin)).collect();
         let directory = |name: &String| Some((name.clone(), self.plan.volumes.get(name)?.directory.clone()?));
         order.directories = order.origins.keys().filter_map(directory).collect();

@@ -8,14 +8,20 @@ use skep_state::Store;
 use skep_types::Time;
 use skep_types::deploy::DeployState;
 use skep_types::history::STACK_LABEL;
+use skep_types::moving::{MoveStep, VolumeMove};
+use skep_types::object::{Service, TaskState};
 use skep_types::operation::{Operation, StackRestore, VolumeRestore};
 use skep_types::spec::ServiceSpec;
 use skep_types::stack::{Stack, StackVersion};
 use skep_types::stack_plan::{Question, RestoreEffect, RestoreGoal, StackPlan};
+use skep_types::stored_backup::StoredBackup;
 use skep_types::volume::on_node;
 
 use super::{plan_version, stop};
+use crate::backups::keeps_history;
+use crate::deploy::runs_at_each_update;
 use crate::protection::has_previous_manager;
+use crate::standby::wants_journal;
 use crate::volume::{self, tied};
 
 /// Backups that are further apart are not of one night.
@@ -118,14 +124,43 @@ fn times(store: &Store, chosen: &[VolumeRestore]) -> Option<(Time, Time)> {
         items.any(|item| item.unchanged.is_some() && item.due.is_none())
     };
     let backups = || chosen.iter().flat_map(|restore| &restore.backups);
-    let newest = backups().map(|backup| backup.time).max()?;
-    let oldest = backups().filter(|backup| !is_unchanged(&backup.volume)).map(|backup| backup.time).min();
+    let newest = StoredBackup::time_of(backups())?;
+    let has_moment = newest.is_exact();
+    // Single files and projects have no history although their services ask for it. They must not take the version back further.
+    let is_setting = |backup: &StoredBackup| {
+        let asks = |user: &volume::User| keeps_history(store, &user.service) && wants_journal(store, &user.service);
+        has_moment && !backup.time.is_exact() && volume::users(store, &backup.volume).iter().any(asks)
+    };
+    let oldest =
+        backups().filter(|backup| !is_unchanged(&backup.volume) && !is_setting(backup)).map(|backup| backup.time).min();
     Some((oldest.unwrap_or(newest), newest))
 }
 
-/// True if something has happened after a backup, whose time has whole seconds.
 fn is_after(event: Time, backup: Time) -> bool {
-    event.unix_seconds() > backup.unix_seconds()
+    event > backup.last_instant()
+}
+
+/// Returns the end of the last run of a job such as a migration, or else its start.
+fn last_run(store: &Store, job: &Service) -> Option<Time> {
+    let own = store.tasks_of_service(job.id).filter(|task| task.iteration == job.iteration());
+    let ends = own.filter(|task| task.status.state == TaskState::Complete).map(|task| task.status.timestamp);
+    ends.chain(job.job.map(|job| job.last_execution)).max().filter(|_time| runs_at_each_update(&job.spec))
+}
+
+/// True if a restore takes back work of a job. It has not run since.
+fn undoes(backups: &[StoredBackup], last_run: Time) -> bool {
+    StoredBackup::time_of(backups).is_some_and(|time| is_after(last_run, time))
+}
+
+/// True if the latest move of a stack's volume was a restore that has taken back work of a job.
+pub(super) fn is_undone(store: &Store, job: &Service) -> bool {
+    let Some((ran, stack)) = last_run(store, job).zip(job.spec.labels.get(STACK_LABEL)) else { return false };
+    let has_undone = |state: &VolumeMove| {
+        state.step == MoveStep::Done
+            && ran < state.since
+            && state.restore.as_ref().is_some_and(|done| undoes(&done.backups, ran))
+    };
+    volumes_of(store, stack).iter().filter_map(|name| store.set_of(name)?.volume_move.as_ref()).any(has_undone)
 }
 
 /// Returns the version that was running at the time of a backup, if it is still listed.
@@ -185,8 +220,8 @@ fn effects_of_times(store: &Store, stack: &str, history: &Stack, chosen: &[Volum
     } else if newest.since(oldest) > APART {
         effects.push((stack.to_owned(), RestoreEffect::Apart));
     }
-    for service in store.services_of_stack(stack).filter(|service| service.schedule.is_none()) {
-        if service.job.is_some_and(|job| is_after(job.last_execution, oldest)) {
+    for service in store.services_of_stack(stack) {
+        if last_run(store, service).is_some_and(|ran| chosen.iter().any(|restore| undoes(&restore.backups, ran))) {
             effects.push((service.spec.name.clone(), RestoreEffect::UndoesMigration));
         }
     }

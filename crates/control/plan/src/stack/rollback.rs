@@ -81,20 +81,14 @@ fn has_nothing_to_undo(history: &Stack, version: &StackVersion) -> bool {
 fn find<'a>(store: &Store, stack: &str, history: &'a Stack, target: &str) -> Result<&'a StackVersion, String> {
     let versions = &history.versions;
     let has_not_failed = |version: &&StackVersion| version.state != Some(DeployState::Failed);
-    let found = if target.is_empty() {
-        let previous =
-            || versions.iter().rev().skip_while(|version| has_nothing_to_undo(history, version)).skip(1).find(has_not_failed);
-        let none = || format!("stack {stack} has no deploy before the current one; see `stack history {stack}`");
-        before_failure(store, versions).filter(has_not_failed).or_else(previous).ok_or_else(none)?
-    } else {
-        let is_it = |version: &&StackVersion| version.started.0.to_string() == target || version.number.to_string() == target;
-        let none = || format!("stack {stack} has no deploy {target:?}; see `stack history {stack}`");
-        versions.iter().find(is_it).ok_or_else(none)?
-    };
-    if found.has_failed() {
-        return Err(format!("deploy {target} of stack {stack} has failed: choose another one from `stack history {stack}`"));
+    let previous =
+        || versions.iter().rev().skip_while(|version| has_nothing_to_undo(history, version)).skip(1).find(has_not_failed);
+    if !target.is_empty() {
+        return history.target(stack, target);
     }
-    Ok(found)
+    let none = || format!("stack {stack} has no deploy before the current one; see `stack history {stack}`");
+    let found = before_failure(store, versions).filter(has_not_failed).or_else(previous).ok_or_else(none)?;
+    history.target(stack, &found.number.to_string())
 }
 
 /// Returns the last version before one that has failed, if the newest versions only took that one back, service by service.

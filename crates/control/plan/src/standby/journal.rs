@@ -16,6 +16,12 @@ use crate::volume;
 /// The first object format whose nodes have journals.
 const FORMAT: u32 = 22;
 
+/// True if the release of a node has journals.
+#[must_use]
+pub fn has_journals(node: &skep_types::object::Node) -> bool {
+    node.description.form >= FORMAT
+}
+
 /// True if the volumes of a service's tasks are mounted. That happens before they have a standby, which would otherwise need a restart.
 #[must_use]
 pub fn wants_journal(store: &Store, service: &Service) -> bool {
@@ -70,7 +76,7 @@ fn stack(users: &Users) -> Option<&String> {
 pub(super) fn group(store: &Store, users: &Users, policy: &CopyPolicy, standby: &Standby) -> Option<String> {
     let own = [standby.primary, standby.node].into_iter().filter_map(|node| store.node(node));
     // An older leader would not store which volumes are in sync.
-    let is_supported = own.chain(store.managers()).all(|node| node.description.form >= FORMAT);
+    let is_supported = own.chain(store.managers()).all(|node| has_journals(node));
     (is_supported && policy.settings.mode != CopyMode::Periodic)
         .then(|| stack(users).cloned().unwrap_or_else(|| standby.id.to_string()))
 }

@@ -108,6 +108,11 @@ fn of_item(name: &str, item: &BackupItem, rests: bool, now: Time) -> Vec<Problem
         }
         _ => {}
     }
+    if let Some(failure) = &item.history_failure {
+        let (date, time, _) = skep_units::date::split(failure.at.0.into());
+        let text = format!("the changes of {name} since {date} {time} UTC are not in its backups: {}", failure.text);
+        add(Reason::HistoryLate, text, Some(failure.at), true);
+    }
     // The leader of a rehearsal never sets the mark.
     if item.is_overdue || (!rests && item.overdue_at.is_some_and(|at| at <= now)) {
         let text = item.last.map_or_else(

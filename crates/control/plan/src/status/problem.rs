@@ -40,6 +40,8 @@ pub enum Reason {
     BackupUnusable,
     /// The last backup is older than two periods.
     BackupOverdue,
+    /// The latest changes do not reach the target.
+    HistoryLate,
     /// The target is the node with the files.
     BackupOnHolder,
     /// No service makes backups.
@@ -86,6 +88,7 @@ impl Reason {
             | Self::BackupFailed
             | Self::BackupUnusable
             | Self::BackupOverdue
+            | Self::HistoryLate
             | Self::BackupOnHolder
             | Self::StandbyFailed
             | Self::StandbyLate => Verdict::Failed,
@@ -102,6 +105,7 @@ impl Reason {
             Self::BackupFailed => "backup-failed",
             Self::BackupUnusable => "backup-unusable",
             Self::BackupOverdue => "backup-overdue",
+            Self::HistoryLate => "history-late",
             Self::BackupOnHolder => "backup-on-holder",
             Self::NoBackup => "no-backup",
             Self::FirstBackup => "first-backup",

@@ -9,6 +9,7 @@ use skep_types::{OriginId, Time};
 use super::{origin_of, time_text};
 
 /// The backups of a volume, and what is known about the wanted ones.
+#[derive(Clone)]
 pub(super) struct Candidates<'a> {
     pub(super) volume: &'a str,
     /// Oldest first.
@@ -21,6 +22,10 @@ pub(super) struct Candidates<'a> {
 
 fn missing(text: String) -> io::Error {
     io::Error::new(io::ErrorKind::NotFound, text)
+}
+
+fn is_until(backup: &Backup, until: Option<Time>) -> bool {
+    until.is_none_or(|until| backup.moment() <= until.last_instant())
 }
 
 impl Candidates<'_> {
@@ -41,8 +46,7 @@ impl Candidates<'_> {
 
     /// Returns the newest backup of each origin until a time.
     fn newest(&self, until: Option<Time>) -> BTreeMap<OriginId, &Backup> {
-        let is_candidate =
-            |backup: &&Backup| !backup.is_damaged && until.is_none_or(|until| backup.time <= until.unix_seconds());
+        let is_candidate = |backup: &&Backup| !backup.is_damaged && is_until(backup, until);
         self.backups.iter().filter(is_candidate).map(|backup| (origin_of(backup), backup)).collect()
     }
 
@@ -91,11 +95,10 @@ impl Candidates<'_> {
     fn narrow(&mut self, until: Option<Time>) -> io::Result<()> {
         let origin = self.wanted_origin(until)?;
         self.backups.retain(|backup| {
-            until.is_none_or(|until| backup.time <= until.unix_seconds())
-                && (backup.is_damaged || origin.is_none_or(|origin| origin_of(backup) == origin))
+            is_until(backup, until) && (backup.is_damaged || origin.is_none_or(|origin| origin_of(backup) == origin))
         });
         if self.backups.is_empty() {
-            let when = if until.is_some() { " from this time or earlier" } else { "" };
+            let when = if until.is_some_and(|until| until < Time::LATEST) { " from this time or earlier" } else { "" };
             return Err(missing(format!("there is no backup of {}{when}", self.volume)));
         }
         Ok(())

@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
 /// Max time for which containers are frozen. A database without an answer for longer is a failure.
-const LIMIT: Duration = Duration::from_secs(30);
+pub(super) const LIMIT: Duration = Duration::from_secs(30);
 
 pub(super) struct Frozen {
     engine: Arc<Engine>,

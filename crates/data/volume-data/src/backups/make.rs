@@ -1,23 +1,29 @@
 //! Makes the backups of a group of volumes. Their containers are frozen once for all of them, so the backups are of one moment.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
+use skep_archive::Directory;
 use skep_archive::pass::TreeSender;
-use skep_backup::{BackupWriter, Counters, Keep, Repository, Source, Storage, VerifiedBackup, Writer};
+use skep_backup::{Backup, BackupWriter, Counters, Keep, Recording, Repository, Source, Storage, VerifiedBackup, Writer};
 use skep_engine::Engine;
 use skep_engine::error::{EngineError, Result, invalid};
 use skep_engine_api::BackupTarget;
+use skep_journal::base_names;
+use skep_journal::control::{Client, Request, Response};
 use skep_types::backup::ContainerCommand;
 use skep_types::stored_backup::StoredBackup;
-use skep_types::{OriginId, Time};
+use skep_types::volume_history::{History, HistoryMark};
+use skep_types::{JournalId, OriginId, Time};
 use tokio::runtime::Handle;
 
-use super::frozen::Frozen;
+use super::frozen::{self, Frozen};
 use super::locked::Locked;
 use super::{find, open, origin_text, stored};
+use crate::histories::has_unrecorded;
 use crate::moving::{MAX_PASSES, is_short_enough};
 
 /// A directory to back up.
@@ -51,6 +57,8 @@ pub(super) struct Making {
     rules: String,
     /// A user has requested the backups.
     pub(super) is_manual: bool,
+    /// Mounted volumes record their changes after the backup.
+    pub(super) has_history: bool,
     /// Names of backups that the target must have.
     pub(super) expected: Vec<String>,
     writer: Writer,
@@ -66,6 +74,8 @@ struct TreeCopy<'a> {
     files: skep_engine::volumes::FilesPath,
     sender: TreeSender,
     writer: BackupWriter<'a>,
+    /// Its mount is held during the last pass, so that a history can continue exactly these files.
+    is_held: bool,
 }
 
 impl TreeCopy<'_> {
@@ -97,6 +107,7 @@ impl Making {
             keep: if keep.is_empty() { None } else { Some(keep.parse::<Keep>().map_err(|e| invalid(e.to_string()))?) },
             rules: keep.to_owned(),
             is_manual: false,
+            has_history: false,
             expected: Vec::new(),
             writer: writer(engine)?,
             counters: Arc::default(),
@@ -120,7 +131,8 @@ impl Making {
         self.require_expected(&*storage)?;
         let mut copies = self.begin(&storage)?;
         self.early_passes(&mut copies)?;
-        let time = self.last_pass(&mut copies)?.unix_seconds();
+        let (exact, marks) = self.last_pass(&mut copies)?;
+        let time = exact.unix_seconds();
         let is_own = self.trees.iter().try_for_each(|tree| self.engine.require_copyable(&tree.name));
         is_own.map_err(|error| io::Error::other(error.message))?;
         let (mut verified, mut damaged) = (Vec::new(), Vec::new());
@@ -131,6 +143,7 @@ impl Making {
             // With the label of a preview, restored files would be deleted after a day.
             let volume = self.engine.volumes.get(&tree.name).ok().filter(|volume| volume.preview().is_none());
             let labels = volume.map(|volume| volume.labels).unwrap_or_default();
+            let recording = |mark| base_names(0, &tree.name, &sender).map(|names| Recording { mark, time: exact, names });
             let source = Source {
                 time,
                 origin: origin_text(tree.origin),
@@ -139,19 +152,29 @@ impl Making {
                 keep: self.rules.clone(),
                 is_manual: self.is_manual,
                 parents: self.engine.volumes.parents(&tree.name),
+                recording: marks.get(&tree.name).copied().map(recording).transpose()?,
             };
             verified.push(writer.finish(sender.files(), source)?);
         }
         let published = VerifiedBackup::publish(verified)?;
-        if let Some(keep) = &self.keep {
-            let fail =
-                |e: io::Error| io::Error::new(e.kind(), format!("the backup is complete, but old ones were not deleted: {e}"));
-            published.iter().try_for_each(|(repository, _)| repository.prune(keep, &self.writer).map(drop)).map_err(fail)?;
-        }
         let results = self.trees.iter().zip(published).zip(damaged);
-        Ok(results
-            .map(|((tree, (_, backup)), damaged_packs)| StoredBackup { damaged_packs, ..stored(&tree.name, &backup) })
-            .collect())
+        let complete = |((tree, (repository, backup)), damaged_packs): ((&Tree, (Repository, Backup)), u64)| {
+            Ok(StoredBackup { damaged_packs, history: self.prune(&repository, &backup)?, ..stored(&tree.name, &backup) })
+        };
+        let fail =
+            |e: io::Error| io::Error::new(e.kind(), format!("the backup is complete, but old ones were not deleted: {e}"));
+        results.map(complete).collect::<io::Result<_>>().map_err(fail)
+    }
+
+    /// Deletes what a new backup has made needless. Returns its history.
+    fn prune(&self, repository: &Repository, new: &Backup) -> io::Result<Option<History>> {
+        match &self.keep {
+            Some(keep) => drop(repository.prune(keep, &self.writer)?),
+            None if self.has_history => drop(repository.prune_history(&self.writer)?),
+            None => {}
+        }
+        let Some(mark) = new.mark() else { return Ok(None) };
+        Ok(Some(History { mark, since: repository.history_start(new)? }))
     }
 
     /// Fails if the target has lost what the swarm has written there. Nothing must be written before this check.
@@ -179,11 +202,17 @@ impl Making {
                 tracing::warn!(volume = tree.name, pack, "backups: a pack is damaged or missing; storing its blocks again");
             }
             let mut sender = TreeSender::new(writer.block_size(size));
-            // Other trees do not change.
-            if self.engine.volumes.get(&tree.name).is_ok() {
-                sender = self.engine.watch_writes(sender, &files);
-            }
-            copies.push(TreeCopy { tree, files, sender, writer });
+            // A pass that writes mapped pages would wait for the end of the hold.
+            let watched =
+                files.mounted().filter(|_volume| self.has_history).map(|volume| self.engine.watch_mount(volume, None));
+            let is_held = matches!(watched, Some(Ok(_)));
+            sender = match watched {
+                Some(Ok(writes)) => sender.watching(writes),
+                // Other trees do not change.
+                _ if self.engine.volumes.get(&tree.name).is_ok() => self.engine.watch_writes(sender, &files),
+                _ => sender,
+            };
+            copies.push(TreeCopy { tree, files, sender, writer, is_held });
         }
         Ok(copies)
     }
@@ -203,8 +232,9 @@ impl Making {
         Ok(())
     }
 
-    /// Copies the last changes while the containers are frozen. Nothing is sent meanwhile. Returns the time of the files.
-    fn last_pass(&self, copies: &mut [TreeCopy<'_>]) -> io::Result<Time> {
+    /// Copies the last changes while the containers are frozen. Nothing is sent meanwhile. Returns the time of the files, and the
+    /// positions of the volumes with a history.
+    fn last_pass(&self, copies: &mut [TreeCopy<'_>]) -> io::Result<(Time, BTreeMap<String, HistoryMark>)> {
         for copy in copies.iter_mut() {
             copy.writer.hold(self.engine.volumes.scratch()?);
         }
@@ -212,10 +242,35 @@ impl Making {
         let locked = self.lock.as_ref().map(|lock| self.runtime.block_on(Locked::take(&self.engine, lock)));
         let locked = locked.transpose().map_err(failed)?;
         let frozen = Frozen::freeze(&self.engine, self.names(), &self.counters, &self.runtime)?;
-        let time = skep_types::clock::now();
-        let result = copies.iter_mut().try_for_each(TreeCopy::pass);
+        let result = self.read_frozen(copies);
         frozen.thaw()?;
         locked.map_or(Ok(()), |locked| self.runtime.block_on(locked.release())).map_err(failed)?;
-        result.map(|()| time)
+        result
+    }
+
+    fn read_frozen(&self, copies: &mut [TreeCopy<'_>]) -> io::Result<(Time, BTreeMap<String, HistoryMark>)> {
+        let (time, volumes) = (skep_types::clock::now(), &self.engine.volumes);
+        let mut held = Vec::new();
+        let is_whole = !has_unrecorded(&self.engine, &self.names());
+        for copy in copies.iter().filter(|copy| copy.is_held) {
+            // Programs may have mapped pages.
+            Directory::of_daemon(&copy.tree.at)?.flush()?;
+            held.extend((*volumes.mounts.files(&copy.tree.at) == *copy.files).then(|| copy.tree.name.clone()));
+        }
+        if !is_whole || held.len() < self.trees.iter().filter(|tree| volumes.mounts.state(&tree.name).is_some()).count() {
+            held.clear();
+        }
+        // If the server has ended, the backup is still right, and the leader orders another one for the history.
+        let hold = |client: Client| client.call(&Request::Hold(held.clone(), frozen::LIMIT)).map(|_done| client);
+        let client = (!held.is_empty()).then(|| volumes.mounts.connect().and_then(hold).ok()).flatten();
+        copies.iter_mut().try_for_each(TreeCopy::pass)?;
+        let record =
+            Request::Record(JournalId(u128::from_le_bytes(skep_engine::random().map_err(io::Error::other)?)), volumes.spools());
+        let (time, marks) = match client.map(|client| client.call(&record)) {
+            Some(Ok(Response::Recording(time, marks))) if marks.len() == held.len() => (time, marks),
+            _ => return Ok((time, BTreeMap::new())),
+        };
+        // The leader would take an earlier state for the end of the history.
+        volumes.mounts.refresh_now().map(|()| (time, marks))
     }
 }

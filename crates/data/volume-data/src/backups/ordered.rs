@@ -162,9 +162,9 @@ impl OrderedBackups {
         check_names(&names)?;
         self.follow(id, None, || {
             let what = match reading {
-                Reading::List | Reading::Check | Reading::Find => "read the backups of",
+                Reading::List | Reading::Check | Reading::Find | Reading::Files(_) => "read the backups of",
                 Reading::Prune => "delete backups of",
-                Reading::Choose | Reading::ToVolume | Reading::ToDirectory(_) => "restore",
+                Reading::Choose | Reading::ToVolume | Reading::ToDirectory(_) | Reading::Paths { .. } => "restore",
             };
             let operation = format!("{what} {} from {}", names.join(", "), source(&order.from, &order.kept));
             let counters = Arc::default();
@@ -277,6 +277,7 @@ async fn make(engine: Arc<Engine>, names: Vec<String>, node: Option<Arc<dyn Stor
     making.lock = order.lock;
     making.is_manual = order.is_manual;
     making.expected = order.expected;
+    making.has_history = order.has_history;
     let what = match (&order.dump, names.len()) {
         (Some(_), _) => "",
         (None, 1) => "volume ",

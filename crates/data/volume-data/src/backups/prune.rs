@@ -10,7 +10,7 @@ use skep_engine_api::{BackupInfo, RestoreOrder};
 
 use super::make::writer;
 use super::restore::Download;
-use super::{failure, listed, origin_of, repository, time_of, until_dropped};
+use super::{failure, listed, origin_of, repository, until_dropped};
 
 impl Download {
     /// Deletes the selected backups of the first volume, and returns the others. The newest one of the files in use stays. Blocks.
@@ -32,7 +32,7 @@ impl Download {
         let is_selected = |backup: &Backup| {
             (origin.is_some() || self.until.is_some())
                 && origin.is_none_or(|origin| *origin == origin_of(backup))
-                && self.until.is_none_or(|until| time_of(backup) <= until)
+                && self.until.is_none_or(|until| backup.moment() <= until.last_instant())
                 && !is_last(backup)
         };
         repository.remove(&writer(&self.engine).map_err(io::Error::other)?, is_selected)?;

@@ -13,7 +13,7 @@ use skep_types::volume::KeptFiles;
 use skep_types::{MoveId, OriginId};
 
 use super::restore::Download;
-use super::{NAMED, checked, listed, repository, stored};
+use super::{NAMED, checked, listed, repository};
 
 /// Max backups in a report: the newest ones. Messages between nodes have at most 4 MiB.
 const MAX_LISTED: usize = 2000;
@@ -51,7 +51,7 @@ impl Download {
     /// Returns the backups that a restore would use.
     fn described(&self) -> io::Result<Vec<StoredBackup>> {
         if self.kept.is_empty() {
-            return Ok(self.names.iter().zip(self.chosen()?).map(|(name, (_, backup))| stored(name, &backup)).collect());
+            return Ok(self.names.iter().zip(self.chosen()?).map(|(name, moment)| moment.stored(name)).collect());
         }
         self.kept_files()?.iter().map(|kept| Ok(describe(kept, skep_archive::size(&kept.path)?))).collect()
     }
@@ -105,8 +105,15 @@ impl Download {
             Reading::ToDirectory(path) if path.starts_with('/') && self.kept.is_empty() => {
                 report.backups = vec![self.to_directory(Path::new(path))?];
             }
+            Reading::Files(path) if self.kept.is_empty() => report = self.list_files(path)?,
+            Reading::Paths { paths, directory } if self.kept.is_empty() => {
+                report.backups = vec![self.restore_paths(paths, directory.as_deref().map(Path::new))?];
+            }
             Reading::ToDirectory(_) => {
                 return Err(io::Error::new(io::ErrorKind::InvalidInput, "a directory needs a backup and an absolute path"));
+            }
+            Reading::Files(_) | Reading::Paths { .. } => {
+                return Err(io::Error::new(io::ErrorKind::InvalidInput, "single files come only from a backup"));
             }
         }
         Ok(report)

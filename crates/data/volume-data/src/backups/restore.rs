@@ -1,6 +1,6 @@
 //! Restores backups: into a volume, whose previous files are kept for a day, or into an empty directory.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::sync::atomic::Ordering;
@@ -8,10 +8,12 @@ use std::sync::{Arc, OnceLock};
 
 use skep_archive::Directory;
 use skep_archive::pass::TreeReceiver;
-use skep_backup::{Backup, Counters, Repository, Storage};
+use skep_backup::{Backup, BackupTree, Counters, Losses, Storage};
 use skep_engine::Engine;
 use skep_engine::error::{Result, conflict, invalid};
+use skep_engine::volumes::replaced::copy_tree;
 use skep_engine_api::{BackupTarget, RestoreOrder};
+use skep_journal::Selection;
 use skep_types::host::Progress;
 use skep_types::stored_backup::StoredBackup;
 use skep_types::{MoveId, OriginId, Time};
@@ -19,7 +21,8 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use super::choose::{Candidates, choose};
-use super::{NAMED, Outcome, find, open, run, stored, time_text};
+use super::history::Moment;
+use super::{NAMED, Outcome, find, open, run, time_text};
 
 /// Fails if a running container uses a volume. It would keep the previous files.
 fn must_be_unused(engine: &Engine, volume: &str) -> Result<()> {
@@ -78,6 +81,34 @@ pub(crate) fn restore(engine: &Arc<Engine>, order: RestoreOrder) -> Result<mpsc:
         Ok(Outcome { bytes: (size, size), warning: None })
     };
     Ok(run(operation, "restoring", counters, total, work))
+}
+
+/// The files of a backup that are restored, and their selection unless they are all.
+type Part<'a> = (BackupTree, Option<&'a Selection>);
+
+/// Fails if files would fill a disk, which would stop the services that use it.
+fn require_space(dir: &Directory, tree: &BackupTree) -> io::Result<()> {
+    let needed = tree.space().saturating_add(skep_types::host::MIN_FREE_SPACE);
+    let Some(free) = dir.free()?.filter(|free| *free < needed) else { return Ok(()) };
+    let (at, [needed, free]) = (dir.path().display(), [needed, free].map(|bytes| bytes / 1_000_000));
+    let text = format!(
+        "the files need {needed} MB in {at}, where {free} MB are free: free space, or restore single files with --path"
+    );
+    Err(io::Error::new(io::ErrorKind::InvalidInput, text))
+}
+
+pub(super) fn damaged(name: &str, moment: &Moment, losses: &Losses) -> io::Error {
+    let (time, advice) = (time_text(&moment.backup), if moment.is_backup() { "" } else { "that time and " });
+    let text = format!(
+        "the backup of {name} of {time} is damaged: {}. No volume was changed: choose an earlier backup with --at, or get the \
+         intact files with {advice}--to DIRECTORY",
+        losses.describe(NAMED)
+    );
+    io::Error::new(io::ErrorKind::InvalidData, text)
+}
+
+fn new_id() -> io::Result<MoveId> {
+    Ok(MoveId(u128::from_ne_bytes(skep_engine::random().map_err(io::Error::other)?)))
 }
 
 /// Names the source of a restore in errors.
@@ -141,8 +172,8 @@ impl Download {
         self.preferred.get(volume).copied().or_else(local)
     }
 
-    /// Returns the backup of each volume.
-    pub(super) fn chosen(&self) -> io::Result<Vec<(Repository, Backup)>> {
+    /// Returns the moment of each volume.
+    pub(super) fn chosen(&self) -> io::Result<Vec<Moment>> {
         let storage = self.storage()?;
         let mut repositories = Vec::new();
         let mut all = Vec::new();
@@ -157,9 +188,39 @@ impl Download {
             });
             repositories.push(repository);
         }
-        let backups = choose(all, self.until)?;
-        let _ = self.total.set(backups.iter().map(|backup| backup.size).sum());
-        Ok(repositories.into_iter().zip(backups).collect())
+        let moments = |backups| Moment::of_group(repositories.iter().cloned().zip::<Vec<_>>(backups).collect(), self.until);
+        let mut chosen = moments(choose(all.clone(), self.until)?)?;
+        if self.until.is_some() && chosen.iter().all(|moment| moment.backup.mark().is_none()) {
+            // A backup that a user has written to the same target has no history, but that of an earlier one may lead further.
+            let backups = all.iter().flat_map(|candidates| &candidates.backups);
+            let times: BTreeSet<i64> = backups.filter(|backup| backup.mark().is_some()).map(|backup| backup.time).collect();
+            for (candidates, moment) in all.iter_mut().zip(&chosen) {
+                candidates.backups.retain(|backup| times.contains(&backup.time) && backup.origin == moment.backup.origin);
+            }
+            let latest = |moments: &[Moment]| moments.iter().map(|moment| moment.time.last_instant()).max();
+            let other = choose(all, self.until).ok().map(moments).transpose()?;
+            chosen = other.filter(|other| latest(other) > latest(&chosen)).unwrap_or(chosen);
+        }
+        let _ = self.total.set(chosen.iter().map(|moment| moment.backup.size).sum());
+        Ok(chosen)
+    }
+
+    /// Creates the files of a moment, or a selection of them, in a directory of the daemon.
+    pub(super) fn build(&self, name: &str, moment: &Moment, (tree, selection): Part<'_>, at: &Path) -> io::Result<()> {
+        require_space(&Directory::of_daemon(&self.engine.config().data_root.join("volumes"))?, &tree)?;
+        let losses = tree.restore(&mut TreeReceiver::new(at.to_owned()), &self.counters)?;
+        if losses.is_empty() {
+            return moment.advance(at, selection, &self.counters).map_err(|e| io::Error::new(e.kind(), format!("{name}: {e}")));
+        }
+        Err(damaged(name, moment, &losses))
+    }
+
+    /// Does some work with a path for files of the daemon, and deletes them afterwards.
+    pub(super) fn with_scratch<T>(&self, name: &str, work: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
+        let id = new_id()?;
+        let result = work(&self.engine.volumes.received(id, name));
+        let removed = self.engine.volumes.forget_received(id).map_err(io::Error::other);
+        result.and_then(|value| removed.map(|()| value))
     }
 
     /// Downloads the backups as the received files of an order. Leaves nothing unless all are complete. Blocks.
@@ -169,20 +230,15 @@ impl Download {
 
     /// Like [`to_received`](Self::to_received). Also collects the backup of each volume.
     fn receive(&self, id: MoveId, used: &mut BTreeMap<String, Backup>) -> io::Result<Vec<StoredBackup>> {
-        let receive = |(name, (repository, backup)): (&String, (Repository, Backup))| {
-            let mut files = TreeReceiver::new(self.engine.volumes.received(id, name));
-            let losses = repository.restore(&backup, &mut files, &self.counters)?;
-            if losses.is_empty() {
-                used.insert(name.clone(), backup.clone());
-                return Ok(stored(name, &backup));
-            }
-            let text = format!(
-                "the backup of {name} of {} is damaged: {}. No volume was changed: choose an earlier backup with --at, or get the \
-                 intact files with --to DIRECTORY",
-                time_text(&backup),
-                losses.describe(NAMED)
-            );
-            Err(io::Error::new(io::ErrorKind::InvalidData, text))
+        let receive = |(name, moment): (&String, Moment)| {
+            self.build(
+                name,
+                &moment,
+                (moment.repository.tree(&moment.backup)?, None),
+                &self.engine.volumes.received(id, name),
+            )?;
+            used.insert(name.clone(), moment.backup.clone());
+            Ok(moment.stored(name))
         };
         let received: io::Result<Vec<_>> = match self.kept.is_empty() {
             true => self.chosen().and_then(|chosen| self.names.iter().zip(chosen).map(receive).collect()),
@@ -197,8 +253,7 @@ impl Download {
 
     /// Replaces the files of the volumes.
     pub(super) fn to_volumes(&self) -> io::Result<Vec<StoredBackup>> {
-        let id = MoveId(u128::from_ne_bytes(skep_engine::random().map_err(io::Error::other)?));
-        let mut used = BTreeMap::new();
+        let (id, mut used) = (new_id()?, BTreeMap::new());
         let backups = self.receive(id, &mut used)?;
         let replace = |backup: &StoredBackup| {
             let (labels, parents) = used.remove(&backup.volume).map(|used| (used.labels, used.parents)).unwrap_or_default();
@@ -216,7 +271,7 @@ impl Download {
 
     /// Creates the intact files of the only volume in a directory.
     pub(super) fn to_directory(&self, to: &Path) -> io::Result<StoredBackup> {
-        let (repository, backup) = self.chosen()?.swap_remove(0);
+        let (name, moment) = (&self.names[0], self.chosen()?.swap_remove(0));
         let dir = Directory::create(to).map_err(|e| io::Error::new(e.kind(), format!("create {}: {e}", to.display())))?;
         let fail = |e: io::Error| match e.kind() {
             io::ErrorKind::DirectoryNotEmpty => {
@@ -224,13 +279,27 @@ impl Download {
             }
             _ => io::Error::new(e.kind(), format!("{e}: the files in {} are incomplete: delete them", to.display())),
         };
-        let losses = repository.restore(&backup, &mut TreeReceiver::into_empty(dir), &self.counters).map_err(fail)?;
+        let tree = moment.repository.tree(&moment.backup)?;
+        if !dir.names()?.is_empty() {
+            return Err(fail(io::ErrorKind::DirectoryNotEmpty.into()));
+        }
+        require_space(&dir, &tree)?;
+        let mut files = TreeReceiver::into_empty(dir);
+        if !moment.is_backup() {
+            // Other users may change the directory, so the history is applied elsewhere.
+            let size = self.with_scratch(name, |at| {
+                self.build(name, &moment, (tree, None), at)?;
+                copy_tree(at, files, &|| self.counters.is_cancelled.load(Ordering::Relaxed)).map_err(fail)
+            })?;
+            return Ok(StoredBackup { size, ..moment.stored(name) });
+        }
+        let losses = tree.restore(&mut files, &self.counters).map_err(fail)?;
         if losses.is_empty() {
-            return Ok(stored(&self.names[0], &backup));
+            return Ok(moment.stored(name));
         }
         let text = format!(
             "the backup of {} is damaged: {}. The intact files are in {}. An earlier backup may have the others: choose it with --at",
-            time_text(&backup),
+            time_text(&moment.backup),
             losses.describe(usize::MAX),
             to.display()
         );

@@ -3,5 +3,6 @@
 #![allow(clippy::unwrap_used)]
 
 mod durable;
+mod history;
 mod model;
 mod pair;

@@ -20,7 +20,7 @@ use skep_types::journal::SyncRule;
 use crate::pair::{PROGRAM, Pair, list, same};
 
 /// Makes one call that follows from a seed. Returns what a program would see.
-fn call(root: &Path, open: &mut Vec<File>, seed: u64) -> io::Result<String> {
+pub(crate) fn call(root: &Path, open: &mut Vec<File>, seed: u64) -> io::Result<String> {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut path =
         || (0..rng.random_range(1..4)).fold(root.to_owned(), |dir, _| dir.join(["a", "b", "c"][rng.random_range(0..3)]));

@@ -73,6 +73,7 @@ mod tasks;
 mod third_party;
 mod traefik;
 mod underlay;
+mod undo;
 mod unit;
 mod up;
 mod up_faults;

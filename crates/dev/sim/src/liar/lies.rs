@@ -235,7 +235,16 @@ impl Lies<'_> {
             let time = self.time();
             let errors = self.text();
             let (size, sent, damaged_packs) = (self.number(), self.number(), self.number());
-            report.backups.push(StoredBackup { volume, time, origin: OriginId(7), size, sent, damaged_packs, errors });
+            report.backups.push(StoredBackup {
+                volume,
+                time,
+                origin: OriginId(7),
+                size,
+                sent,
+                damaged_packs,
+                errors,
+                history: None,
+            });
         }
         let standbys = store.standbys().map(|(_, standby)| (standby.id, standby.version));
         for (id, version) in standbys.chain([(MoveId(7), 0)]) {

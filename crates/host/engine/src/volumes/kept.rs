@@ -65,6 +65,11 @@ impl VolumeStore {
         discarded.map_err(|e| internal("delete the received files of a volume", e))
     }
 
+    /// Returns the directory in which the changes of volumes wait for the targets of their backups, each under its name.
+    pub fn spools(&self) -> PathBuf {
+        self.root.join(".history")
+    }
+
     /// Returns the directory of a standby.
     pub fn standby_dir(&self, id: MoveId) -> PathBuf {
         self.root.join(STANDBY).join(id.to_string())

@@ -49,7 +49,8 @@ pub struct FilesPath {
 
 impl FilesPath {
     /// Returns the volume whose mount covers the files.
-    pub(crate) fn mounted(&self) -> Option<&str> {
+    #[must_use]
+    pub fn mounted(&self) -> Option<&str> {
         self.below.as_ref().map(|(_, volume)| volume.as_str())
     }
 }

@@ -103,7 +103,15 @@ impl TreeReceiver {
     /// # Errors
     /// The connection is lost, the disk reports an error, or the copy differs from the original.
     pub fn apply(&mut self, input: &mut impl Read, max: u64) -> io::Result<Option<Digest>> {
-        let Frame::Begin { base, block } = Frame::read(input)? else { return Err(invalid("it has no beginning")) };
+        self.apply_frames(&mut || Frame::read(input), max)
+    }
+
+    /// Like [`apply`](Self::apply), for frames that have passed the checks of [`Frame::read`].
+    ///
+    /// # Errors
+    /// Those of [`apply`](Self::apply).
+    pub fn apply_frames(&mut self, next: &mut dyn FnMut() -> io::Result<Frame>, max: u64) -> io::Result<Option<Digest>> {
+        let Frame::Begin { base, block } = next()? else { return Err(invalid("it has no beginning")) };
         if base == NOTHING {
             if let Some(dir) = &self.fixed {
                 if !dir.names()?.is_empty() {
@@ -120,7 +128,7 @@ impl TreeReceiver {
         } else if self.digest != Some(base) || self.list.block != block {
             return Ok(None);
         }
-        self.write(input, max).map(Some)
+        self.write(next, max).map(Some)
     }
 
     /// Applies a pass of which the files may contain a part already, because it was interrupted. Returns the digest of the files.
@@ -129,20 +137,20 @@ impl TreeReceiver {
     /// Those of [`apply`](Self::apply). The copy differs from the original if the pass was based on other files.
     pub fn apply_again(&mut self, input: &mut impl Read) -> io::Result<Digest> {
         match Frame::read(input)? {
-            Frame::Begin { block, .. } if block == self.list.block => self.write(input, u64::MAX),
+            Frame::Begin { block, .. } if block == self.list.block => self.write(&mut || Frame::read(input), u64::MAX),
             _ => Err(invalid("its first frame is missing or has a different block size")),
         }
     }
 
     /// Applies the parts of a pass after its beginning.
-    fn write(&mut self, input: &mut impl Read, max: u64) -> io::Result<Digest> {
+    fn write(&mut self, next: &mut dyn FnMut() -> io::Result<Frame>, max: u64) -> io::Result<Digest> {
         self.digest = None;
         let root = self.root()?;
         let blocks = self.list.blocks();
         let mut copy =
             ReceivedPass { root: root.fd(), list: &mut self.list, open: None, changed: BTreeSet::new(), left: max, blocks };
         let expected = loop {
-            match Frame::read(input)? {
+            match next()? {
                 Frame::End(digest) => break digest,
                 frame => copy.apply(frame)?,
             }
@@ -197,7 +205,7 @@ struct ReceivedPass<'a> {
     blocks: u64,
 }
 
-fn times(entry: &Entry) -> Timestamps {
+pub(super) fn times(entry: &Entry) -> Timestamps {
     let time = Timespec { tv_sec: entry.time.0, tv_nsec: entry.time.1.into() };
     Timestamps { last_access: time, last_modification: time }
 }

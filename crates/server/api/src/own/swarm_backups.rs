@@ -6,14 +6,14 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
 use skep_engine_api::{BackupTarget, S3Access};
-use skep_own_api::backups::{Backup, BackupBody, BackupWork, VolumeUser};
+use skep_own_api::backups::{Backup, BackupBody, BackupFile, BackupWork, VolumeUser};
 use skep_types::Time;
 use skep_types::backoff::Backoff;
 use skep_types::backup::BackupAccess;
 use skep_types::control::{Code, ControlError, ControlRequest, ControlResponse};
 use skep_types::moving::OrderState;
 use skep_types::restore::{BackupAnswer, BackupGoal, BackupRequest, RestoreSource};
-use skep_types::stored_backup::{Reading, StoredBackup};
+use skep_types::stored_backup::{ListedFile, Reading, StoredBackup};
 use tokio::time::Instant;
 
 use super::request::typed;
@@ -25,7 +25,9 @@ use crate::swarm::cluster::unexpected;
 use crate::swarm::nodes;
 
 /// First and longest interval between two queries. A list takes milliseconds, a check can take hours.
-const POLL: Backoff = Backoff { first: Duration::from_millis(50), max: Duration::from_secs(1) };
+const POLL: Backoff = Backoff { first: Duration::from_millis(10), max: Duration::from_millis(100) };
+/// Max paths of a restore. Each is compared with each restored file.
+const MAX_PATHS: usize = 100;
 /// Time for which the managers or the node may be unable to answer, for example during an election.
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -44,6 +46,10 @@ pub(super) fn stored(backup: &StoredBackup) -> Backup {
         sent: backup.sent,
         ..Backup::default()
     }
+}
+
+fn file(ListedFile { name, is_directory, size, modified }: ListedFile) -> BackupFile {
+    BackupFile { name, is_directory, size, modified: modified.rfc3339() }
 }
 
 fn source(body: &BackupBody) -> Handled<Option<RestoreSource>> {
@@ -75,8 +81,8 @@ pub(super) fn chosen(backups: &[Backup]) -> Handled<Vec<StoredBackup>> {
 
 /// Has a node work on the backups of a volume, on behalf of the managers. Scheduled backups need no key. `work` is `list`,
 /// `check`, `prune`, `choose` (report the backups that a restore would use), `to-volume` (restore a volume that no container
-/// uses), `to-directory`, `restore` (replace the files of services) or `make` (a manual backup with the settings of the
-/// scheduled ones).
+/// uses), `to-directory`, `files` (list a directory), `paths` (restore single files), `restore` (replace the files of services) or
+/// `make` (a manual backup with the settings of the scheduled ones).
 ///
 /// - Request: [`BackupBody`]; `{}` for `make`
 /// - Response: [`BackupWork`] when the node has done the work. `restore` answers at once, and continues as a move
@@ -94,15 +100,26 @@ pub(crate) async fn handle(
         "choose" => read(Reading::Choose),
         "to-volume" => read(Reading::ToVolume),
         "to-directory" => read(Reading::ToDirectory(body.directory.clone())),
+        "files" => read(Reading::Files(body.paths.first().cloned().unwrap_or_default())),
+        "paths" => read(Reading::Paths {
+            paths: body.paths.clone(),
+            directory: Some(body.directory.clone()).filter(|path| !path.is_empty()),
+        }),
         "make" => BackupGoal::Make(None),
         "restore" => BackupGoal::Restore(chosen(&body.backups)?),
         _ => return Err(ApiError::new(Code::NotFound, "page not found")),
     };
+    let most_paths =
+        [("files", 1), ("paths", MAX_PATHS)].into_iter().find(|(name, _)| *name == work).map_or(0, |(_, most)| most);
+    if body.paths.len() > most_paths {
+        return Err(ApiError::invalid(format!("{work} takes at most {most_paths} paths: name fewer, such as their directory")));
+    }
     let request = BackupRequest {
         volume,
         node: nodes::own(&app, body.node.clone()).await,
         source: source(&body)?,
-        until: until(&body),
+        // The times of chosen backups are more exact than seconds.
+        until: StoredBackup::time_of(&chosen(&body.backups)?).filter(|_time| work == "to-volume").or(until(&body)),
         origin: origin(&body)?,
         is_alone: body.alone,
         repin: body.repin,
@@ -115,6 +132,7 @@ pub(crate) async fn handle(
         hostname: host,
         services: users.into_iter().map(|(name, has_task)| VolumeUser { name, has_task }).collect(),
         backups: report.listed.iter().map(shown).chain(report.backups.iter().map(stored)).collect(),
+        files: report.files.into_iter().map(file).collect(),
         omitted: report.omitted,
     };
     Ok(Json(out).into_response())

@@ -59,6 +59,7 @@ pub(crate) fn shown(backup: &BackupInfo) -> Backup {
         origin: backup.origin.to_string(),
         size: Some(backup.size),
         sent: backup.sent,
+        history_until: backup.history_until.map(Time::rfc3339),
         host: Some(backup.host.clone()),
         files: Some(backup.files),
         group: Some(backup.group.clone()),

@@ -86,6 +86,9 @@ pub async fn history(app: &App, matches: &Matches) -> Result<u8, Failure> {
 /// # Errors
 /// Fails if the deploy does not exist, or at the first update that fails.
 pub async fn rollback(app: &App, matches: &Matches) -> Result<u8, Failure> {
+    if matches.on("with-data") {
+        return super::restore::before_deploy(app, matches).await;
+    }
     let stack = matches.arg(0);
     skep_compose::check_name(stack)?;
     let managed = ManagedDeploy::of(app, stack).await?;

@@ -36,9 +36,26 @@ fn selection(matches: &Matches) -> Result<RestoreBody, Failure> {
 }
 
 pub(super) async fn restore(app: &App, matches: &Matches) -> Result<u8, Failure> {
+    carry_out(app, matches, selection(matches)?, false).await
+}
+
+/// `stack rollback --with-data`.
+pub(super) async fn before_deploy(app: &App, matches: &Matches) -> Result<u8, Failure> {
+    if matches.on("detach") {
+        return Err(Failure::new("--with-data always waits for the end: leave out --detach"));
+    }
+    carry_out(
+        app,
+        matches,
+        RestoreBody { deploy: Some(matches.arg(1).to_owned()), ..RestoreBody::default() },
+        matches.on("quiet"),
+    )
+    .await
+}
+
+async fn carry_out(app: &App, matches: &Matches, mut restore: RestoreBody, is_quiet: bool) -> Result<u8, Failure> {
     let stack = matches.arg(0);
     skep_compose::check_name(stack)?;
-    let mut restore = selection(matches)?;
     let managed = ManagedDeploy::of(app, stack).await?;
     managed.await_turn().await?;
     let plan = managed.plan(&StackBody { restore: Some(restore.clone()), ..StackBody::default() }).await?;
@@ -50,6 +67,6 @@ pub(super) async fn restore(app: &App, matches: &Matches) -> Result<u8, Failure>
     }
     require_consent(matches.on("yes"), &question)?;
     restore.backups = plan.restores.iter().flat_map(|work| work.backups.clone()).collect();
-    managed.apply(StackBody { restore: Some(restore), ..StackBody::default() }, &plan, true, false).await?;
+    managed.apply(StackBody { restore: Some(restore), ..StackBody::default() }, &plan, true, is_quiet).await?;
     print(&format!("Stack {stack} is restored\n")).map(|()| 0)
 }

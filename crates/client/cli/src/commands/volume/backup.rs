@@ -23,6 +23,7 @@ const MAX_KEY: u64 = 64 << 10;
 const COLUMNS: &[Column] = &[
     ("Volume", "VOLUME"),
     ("Time", "TIME"),
+    ("Until", "ANY SECOND UNTIL"),
     ("Host", "HOST"),
     ("Files", "FILES"),
     ("Size", "SIZE"),
@@ -285,14 +286,15 @@ pub(super) async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
     Ok(0)
 }
 
-/// Returns the default table. It has the columns for origins and damage only if they tell backups apart.
+/// Returns the default table. It has the columns for origins, histories and damage only if they tell backups apart.
 fn table(backups: &[Backup]) -> String {
     let readable = backups.iter().filter(|backup| backup.damaged != Some(true));
     let origins: BTreeSet<(&str, &str)> = readable.map(|backup| (backup.volume.as_str(), backup.origin.as_str())).collect();
     let volumes: BTreeSet<&str> = origins.iter().map(|(volume, _)| *volume).collect();
     let origin = if origins.len() > volumes.len() { "\t{{.Origin}}" } else { "" };
     let damage = if backups.iter().any(|backup| damage(backup).is_some()) { "\t{{.Damage}}" } else { "" };
-    format!("{TABLE}{origin}{damage}")
+    let until = if backups.iter().any(|backup| backup.history_until.is_some()) { "\t{{.Until}}" } else { "" };
+    format!("{TABLE}{origin}{until}{damage}")
 }
 
 /// Describes the damage of a backup.
@@ -317,13 +319,14 @@ fn row(backup: &Backup) -> Value {
     if backup.damaged == Some(true) {
         return json!({
             "Volume": backup.volume, "Time": time, "Host": "-", "Files": "-", "Size": "damaged", "Sent": "-", "Origin": "-",
-            "Damage": damage,
+            "Damage": damage, "Until": "-",
         });
     }
     json!({
         "Volume": backup.volume, "Host": backup.host, "Files": backup.files.unwrap_or(0).to_string(),
         "Size": unsigned_size(backup.size.unwrap_or(0)),
         "Time": time, "Sent": unsigned_size(backup.sent), "Origin": backup.origin.as_str(), "Damage": damage,
+        "Until": backup.history_until.as_deref().map_or_else(|| "-".to_owned(), local_time),
     })
 }
 

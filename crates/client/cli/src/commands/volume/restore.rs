@@ -30,7 +30,12 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Reads the value of a flag in seconds since 1970. A date without a time stands for the end of the day.
 pub(in crate::commands) fn until(flag: &str, text: &str) -> Result<u64, Failure> {
-    let at = parse_local(text).ok_or_else(|| Failure::invalid_flag(flag, text, "use a time such as 2026-12-19T03:00:00"))?;
+    let invalid = || Failure::invalid_flag(flag, text, "use a time such as 2026-12-19T03:00:00, or '10 minutes ago'");
+    if text.trim_end().ends_with(" ago") {
+        let earlier = text.trim().parse::<jiff::Span>().and_then(|span| jiff::ZonedDateTime::now().checked_add(span));
+        return earlier.ok().and_then(|at| u64::try_from(at.timestamp().as_second()).ok()).ok_or_else(invalid);
+    }
+    let at = parse_local(text).ok_or_else(invalid)?;
     Ok(u64::try_from(at / SECOND + if text.contains([':', 'T']) { 0 } else { 86_399 }).unwrap_or(0))
 }
 
@@ -45,6 +50,11 @@ fn selection(matches: &Matches) -> Result<BackupBody, Failure> {
         }
         return Ok(BackupBody { kept: id.to_owned(), ..BackupBody::default() });
     }
+    moment(matches)
+}
+
+/// Builds the part of the request body that selects a time in the backups.
+pub(super) fn moment(matches: &Matches) -> Result<BackupBody, Failure> {
     let mut body = source(matches)?;
     body.until = matches.text("at").map(|text| until("at", text)).transpose()?;
     body.origin = matches.text("origin").map(str::to_owned);
@@ -52,6 +62,9 @@ fn selection(matches: &Matches) -> Result<BackupBody, Failure> {
 }
 
 pub(super) async fn run(app: &App, matches: &Matches) -> Result<u8, Failure> {
+    if matches.given("path") {
+        return super::files::restore(app, matches).await;
+    }
     let (volume, to) = (matches.arg(0), matches.text_or_empty("to"));
     let is_scheduled = !["from", "key", "kept"].iter().any(|flag| matches.given(flag));
     if volume.is_empty() && (to.is_empty() || is_scheduled) {
@@ -67,15 +80,15 @@ pub(super) async fn run(app: &App, matches: &Matches) -> Result<u8, Failure> {
             return Err(Failure::new(format!("--{flag} has no effect with --to")));
         }
         body.directory = absolute(to)?;
-        let (place, bytes) = if is_scheduled {
+        let (place, result) = if is_scheduled {
             body.node = matches.text("node").unwrap_or("self").into();
             let done = through_managers(app, volume, "to-directory", &body).await?;
-            (matches.text("node").map(|node| format!(" on {node}")).unwrap_or_default(), total(&done))
+            (matches.text("node").map(|node| format!(" on {node}")).unwrap_or_default(), described(&done))
         } else {
             let place = swarm.chosen(matches).await?.unwrap_or_else(|| Place::here(app));
-            (place.on(), on_node(&place, volume, to, body).await?)
+            (place.on(), unsigned_size(on_node(&place, volume, to, body).await?))
         };
-        print(&format!("{to}{place} is restored: {}.\n", unsigned_size(bytes)))?;
+        print(&format!("{to}{place} is restored: {result}.\n"))?;
         return Ok(0);
     }
     let record = match swarm.record(volume).await {
@@ -164,6 +177,12 @@ fn total(answer: &BackupWork) -> u64 {
     answer.backups.iter().filter_map(|backup| backup.size).sum()
 }
 
+/// Describes the files of one volume. They are older than requested if the history has a gap.
+pub(super) fn described(done: &BackupWork) -> String {
+    let time = done.backups.first().map(|backup| format!(", as of {}", local_time(&backup.time))).unwrap_or_default();
+    unsigned_size(total(done)) + &time
+}
+
 /// Returns the services that a restore stops.
 fn stopped(chosen: &BackupWork) -> Vec<&str> {
     let mut names: Vec<&str> =
@@ -227,6 +246,7 @@ async fn with_services(app: &App, matches: &Matches, mut body: BackupBody, is_sc
         let first =
             chosen.backups.first().ok_or_else(|| Failure::new(format!("the daemon has chosen no backup of {volume}")))?;
         (body.until, body.origin) = (Some(until("at", &first.time)?), Some(first.origin.clone()));
+        body.backups.clone_from(&chosen.backups);
         let done = through_managers(app, volume, "to-volume", &body).await?;
         print(&format!("{volume} is restored on {host}: {}.\n", unsigned_size(total(&done))))?;
         return Ok(0);
@@ -332,6 +352,18 @@ mod tests {
         let day = |text: &str| until("at", text).unwrap();
         assert_eq!(day("2026-12-19") - day("2026-12-19T00:00:00"), 86_399);
         assert!(until("at", "yesterday").is_err());
+    }
+
+    #[test]
+    fn time_can_be_relative() {
+        let seconds = || u64::try_from(crate::output::time::now() / SECOND).unwrap();
+        for (text, distance) in [("10 minutes ago", 600), ("1 hour 5 seconds ago", 3605), ("90s ago", 90), (" 2h ago ", 7200)] {
+            let (before, at, after) = (seconds(), until("at", text).unwrap(), seconds());
+            assert!((before..=after).contains(&(at + distance)), "{text}");
+        }
+        for text in ["ago", " ago", "soon ago", "-5 minutes ago", "99 years ago"] {
+            assert!(until("at", text).is_err(), "{text}");
+        }
     }
 
     #[test]

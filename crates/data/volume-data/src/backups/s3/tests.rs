@@ -61,7 +61,9 @@ impl Bed {
         let repository = Repository::open(self.open().expect("opened"), "v", KEY).expect("backups");
         let to = self.dir.path().join("to");
         let restore = |backup| {
-            let losses = repository.restore(&backup, &mut TreeReceiver::new(to.clone()), &Counters::default());
+            let losses = repository
+                .tree(&backup)
+                .and_then(|tree| tree.restore(&mut TreeReceiver::new(to.clone()), &Counters::default()));
             assert!(losses.expect("restored").is_empty());
             std::fs::read_to_string(to.join("file")).expect("a file")
         };
@@ -145,6 +147,8 @@ fn backup_fails_unless_lists_are_understood() {
         (list("<Contents><Key>other/a</Key></Contents>"), "the answer contains \"other/a\""),
         (list("<NextContinuationToken>same</NextContinuationToken>"), "the list does not end"),
         (list(""), "the target does not list"),
+        // The namespace of Google Cloud Storage.
+        (list("").replacen('>', " xmlns='http://doc.s3.amazonaws.com/2006-03-01'>", 1), "the target does not list"),
     ] {
         let bed = Bed::new();
         bed.server.set_fault(move |request| request.query.contains_key("list-type").then(|| plain(200, &body)));

@@ -35,13 +35,16 @@ pub(super) async fn of_version(app: &ApiState, stack: &str, body: RollbackBody) 
 
 async fn of_backups(app: &ApiState, stack: &str, body: RestoreBody) -> Handled<StackGoal> {
     let origins = body.origins.into_iter().map(|(volume, origin)| Ok((volume, parse_origin(&origin)?)));
+    let history = history::any_versions(app, stack).await?;
+    let until = match (body.until, &body.deploy) {
+        (until, None) => until.map(Time::from_unix_seconds),
+        (None, Some(deploy)) => Some(history.time_of_data(stack, deploy).map_err(ApiError::invalid)?),
+        (Some(_), Some(_)) => return Err(ApiError::invalid(format!("restore stack {stack}: send either Until or Deploy"))),
+    };
     Ok(StackGoal::Restored(RestoreGoal {
-        selection: BackupSelection {
-            until: body.until.map(Time::from_unix_seconds),
-            origins: origins.collect::<Handled<_>>()?,
-        },
+        selection: BackupSelection { until, origins: origins.collect::<Handled<_>>()? },
         shown: swarm_backups::chosen(&body.backups)?,
-        history: history::any_versions(app, stack).await?,
+        history,
         ..RestoreGoal::default()
     }))
 }

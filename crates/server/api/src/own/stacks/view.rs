@@ -102,7 +102,7 @@ fn service(service: &ServicePlan, gets_journal: bool) -> PlannedService {
             ServiceAction::Create => PlannedChange::Create,
             ServiceAction::Update => PlannedChange::Update,
             ServiceAction::Replace => PlannedChange::Replace,
-            ServiceAction::Retry | ServiceAction::RestartWith(_) => PlannedChange::Restart,
+            ServiceAction::Retry | ServiceAction::Repeat | ServiceAction::RestartWith(_) => PlannedChange::Restart,
         },
         cause: texts::restart(&service.action).unwrap_or_default(),
         nodes: effects.nodes.into_iter().collect(),
