@@ -1,6 +1,6 @@
 //! `cargo xtask bench volumes`: PostgreSQL under load is moved, copied to a standby, and backed up (`crates/dev/e2e`, program `volumes`). The
 //! part `files` observes the standby of 100,000 small files instead, and `idle` the cost of 50 volumes without changes. The other
-//! parts measure journals.
+//! parts measure journals, histories and backups.
 
 use std::process::{Command, ExitCode};
 
@@ -24,16 +24,24 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
         ["pages"] => (BuildProfile::Fast, &["pages", "30"]),
         ["waits"] => (BuildProfile::Fast, &["waits", "3"]),
         ["cuts"] => (BuildProfile::Fast, &["cuts", "100"]),
-        [part @ ("speed" | "far" | "pages" | "waits"), "--smoke"] => (BuildProfile::Debug, &[*part, "1"]),
+        ["undo"] => (BuildProfile::Fast, &["undo", "50"]),
+        ["history"] => (BuildProfile::Fast, &["history", "5"]),
+        ["restic"] => (BuildProfile::Fast, &["restic", "1000"]),
+        [part @ ("speed" | "far" | "pages" | "waits" | "undo" | "history" | "restic"), "--smoke"] => {
+            (BuildProfile::Debug, &[*part, "1"])
+        }
         ["cuts", "--smoke"] => (BuildProfile::Debug, &["cuts", "2"]),
         other => return Err(format!("bench volumes: unknown words {}: expected [PART] [--smoke]", other.join(" "))),
     };
-    let program = if matches!(numbers[0], "speed" | "far" | "pages" | "waits" | "cuts") { "journal" } else { "volumes" };
+    let program = if matches!(words.first(), None | Some(&("--smoke" | "files" | "idle"))) { "volumes" } else { "journal" };
     packages::for_volume_bench()?;
     let workspace = Workspace::read()?;
     let skep = super::program(&workspace, profile)?;
     let driver = super::driver(&workspace)?;
-    let conda = (numbers[0] == "pages").then(crate::test::provide_conda).transpose()?.map(|folder| ("SKEP_CONDA", folder));
+    let conda = matches!(numbers[0], "pages" | "undo" | "history" | "restic")
+        .then(crate::test::provide_conda)
+        .transpose()?
+        .map(|folder| ("SKEP_CONDA", folder));
     let _turn = Turn::take()?;
     println!("{}\n", table::machine());
     passes(Command::new(&driver).arg(program).args(numbers).env("SKEP_BIN", &skep).envs(conda)).map(exit_code)

@@ -6,11 +6,20 @@
 //! `journal waits ROUNDS`: the longest time without a commit of PostgreSQL, for each kind of event.
 //!
 //! `journal cuts COUNT [MILLISECONDS]`: power cuts under four databases, which commit at this interval.
+//!
+//! `journal undo COUNT`: restores of a stack to random seconds, and the loss of all hosts.
+//!
+//! `journal history SECONDS`: the cost of a history under `pgbench`.
+//!
+//! `journal restic MEGABYTES`: backups and restores beside those of restic.
 
 mod cuts;
 mod distance;
 mod pages;
+mod restic;
 mod speed;
+mod store;
+mod undo;
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -120,8 +129,13 @@ pub(super) fn main(words: &[&str]) -> ExitCode {
         (Some("pages"), Some(count), Some(bin)) => pages::compare(&bin, count),
         (Some("waits"), Some(rounds), Some(bin)) => waits(&bin, rounds),
         (Some("cuts"), Some(count), Some(bin)) => cuts::run(&bin, count, Duration::from_millis(number(2).unwrap_or(10))),
+        (Some("undo"), Some(count), Some(bin)) => undo::restores(&bin, count),
+        (Some("history"), Some(seconds), Some(bin)) => speed::of_history(&bin, seconds),
+        (Some("restic"), Some(megabytes), Some(bin)) => restic::compare(&bin, megabytes, &words[2..]),
         _ => {
-            eprintln!("journal: expected speed, far, pages, waits or cuts with a number; needs the Debian package postgresql");
+            eprintln!(
+                "journal: expected speed, far, pages, waits, cuts, undo, history or restic with a number; needs the Debian package postgresql"
+            );
             false
         }
     };

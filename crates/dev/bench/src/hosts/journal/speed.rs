@@ -4,7 +4,8 @@ use std::path::Path;
 
 use skep_e2e::testbed::Testbed;
 
-use super::{await_sync, create, distance, load_busybox, print};
+use super::store::ObjectStore;
+use super::{await_sync, create, distance, load_busybox, print, skep};
 
 /// Starts PostgreSQL. The second server is its standby, over loopback and without TLS; only some sessions wait for it.
 const SERVER: &str = "initdb -A trust -D /data/pg && pg_ctl -D /data/pg -l /tmp/log -o '-k /tmp' start && pgbench -iq -s 10";
@@ -87,4 +88,43 @@ pub(super) fn compare(bin: &Path, seconds: u64, is_far: bool) -> bool {
         eprintln!("journal: the standby was outdated meanwhile");
     }
     has_waited
+}
+
+/// Compares two volumes with a standby, of which one has a history. Both cores also serve the object store.
+pub(super) fn of_history(bin: &Path, seconds: u64) -> bool {
+    let bed = Testbed::swarm_with_defaults(3, 1);
+    load_busybox(&bed);
+    let store = ObjectStore::start(&bed);
+    store.protect(&bed);
+    let [with, without] = ["with", "without"].map(|name| Shell::start(&bed, bin, name, 2));
+    skep(&bed, "service update -q --yes --label-add skep.backup=off without");
+    for (shell, name) in [(&with, "with"), (&without, "without")] {
+        shell.run(SERVER);
+        await_sync(&bed, name);
+    }
+    skep(&bed, "volume backup with");
+    let flush = || bed.sh("manager", "skep volume files --at '0 seconds ago' with").ok();
+    flush();
+    let (before, count) = (store.usage("swarm/with/history"), std::cell::Cell::new(0.0));
+    println!("| Each second | With a history | Without (ratio) |\n|---|---|---|");
+    for clients in [1, 8] {
+        let options = format!("-N -c {clients} -T {seconds}");
+        // The time for sending the changes counts, too.
+        let recorded = || {
+            let began = std::time::Instant::now();
+            let commits = with.transactions(&options) * seconds as f64;
+            flush();
+            count.set(count.get() + commits);
+            commits / began.elapsed().as_secs_f64()
+        };
+        print(&format!("`pgbench -N -c {clients}`"), [&recorded, &|| without.transactions(&options)]);
+    }
+    let after = store.usage("swarm/with/history");
+    store.pause(true);
+    let options = format!("-N -c 8 -T {seconds}");
+    print("… while the target hangs", [&|| with.transactions(&options), &|| without.transactions(&options)]);
+    store.pause(false);
+    let (objects, bytes) = ((after.0 - before.0) as f64, (after.1 - before.1) as f64);
+    println!("\nEach million commits: {:.0} MB in {:.0} objects", bytes / count.get(), objects * 1e6 / count.get());
+    skep(&bed, "why with").contains("History of with")
 }
