@@ -66,7 +66,7 @@ pub(super) fn plan(store: &Store, stack: &str, goal: &RestoreGoal, plan: &mut St
     check_choice(stack, goal, &own, &chosen)?;
     let failed = || goal.found.iter().filter_map(|(name, found)| Some((name, found.as_ref().err()?)));
     // A volume that a later deploy has added gets its first backup at once, so the oldest one has the time of the data.
-    let time = match (times(store, &chosen), goal.selection.until, failed().next()) {
+    let time = match (times(store, &deciding(store, &chosen, goal.selection.until)), goal.selection.until, failed().next()) {
         (Some((oldest, _)), ..) => oldest,
         (None, Some(until), Some(_)) => until,
         (None, None, Some((_, error))) => return Err(error.clone()),
@@ -116,6 +116,20 @@ fn check_choice(stack: &str, goal: &RestoreGoal, own: &[String], chosen: &[Volum
     }
 }
 
+/// Returns the backups from which the version follows. If a history reaches the requested time, files that cannot have one must not take
+/// the version back further: most are settings. The plan still warns about them.
+fn deciding(store: &Store, chosen: &[VolumeRestore], until: Option<Time>) -> Vec<VolumeRestore> {
+    let reaches = |backup: &StoredBackup| backup.time.is_exact() && until.is_some_and(|until| backup.time >= until);
+    let asks = |user: &volume::User| keeps_history(store, &user.service) && wants_journal(store, &user.service);
+    let mut deciding = chosen.to_vec();
+    if chosen.iter().flat_map(|restore| &restore.backups).any(reaches) {
+        for restore in &mut deciding {
+            restore.backups.retain(|backup| backup.time.is_exact() || !volume::users(store, &backup.volume).iter().any(asks));
+        }
+    }
+    deciding
+}
+
 /// Returns the times of the oldest and the newest backup. That of a volume that no task has used since is of any later time, too.
 fn times(store: &Store, chosen: &[VolumeRestore]) -> Option<(Time, Time)> {
     let is_unchanged = |name: &str| {
@@ -125,14 +139,7 @@ fn times(store: &Store, chosen: &[VolumeRestore]) -> Option<(Time, Time)> {
     };
     let backups = || chosen.iter().flat_map(|restore| &restore.backups);
     let newest = StoredBackup::time_of(backups())?;
-    let has_moment = newest.is_exact();
-    // Single files and projects have no history although their services ask for it. They must not take the version back further.
-    let is_setting = |backup: &StoredBackup| {
-        let asks = |user: &volume::User| keeps_history(store, &user.service) && wants_journal(store, &user.service);
-        has_moment && !backup.time.is_exact() && volume::users(store, &backup.volume).iter().any(asks)
-    };
-    let oldest =
-        backups().filter(|backup| !is_unchanged(&backup.volume) && !is_setting(backup)).map(|backup| backup.time).min();
+    let oldest = backups().filter(|backup| !is_unchanged(&backup.volume)).map(|backup| backup.time).min();
     Some((oldest.unwrap_or(newest), newest))
 }
 

@@ -98,6 +98,7 @@ fn protected_directory_survives_its_node_and_returns() {
     assert_eq!(shop.up(file, "").ok(), "Stack shop is up to date");
     shop.await_why("the last one is from");
 
+    let before = shop.bed.sh("manager", "date +%FT%T; sleep 1").ok();
     let away = |script: &str| shop.bed.skep("worker1", &["service", "exec", "shop_db", "sh", "-c", script]);
     shop.bed.power_off("manager");
     wait("the standby", || that(away("printf 2 >> /d/rows").code == 0, "no task"));
@@ -106,7 +107,7 @@ fn protected_directory_survives_its_node_and_returns() {
     wait("the return", || that(shop.rows() == "12" && shop.host("shop_db") == "manager", shop.skep("why shop_db").out));
     assert!(shop.skep("volume ls --swarm --all").ok().contains("until you remove it"));
 
-    let _ = shop.skep(&format!("volume restore --yes {}", shop.volume())).ok();
+    let _ = shop.skep(&format!("volume restore --yes --at {before} {}", shop.volume())).ok();
     assert_eq!(shop.rows(), "1");
     let table = shop.skep("volume ls --swarm").ok();
     assert!(table.lines().count() == 2 && table.contains("OLD COPIES"), "{table}");

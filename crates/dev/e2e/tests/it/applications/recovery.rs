@@ -209,7 +209,7 @@ volumes: {{uploads: {{}}}}"
     // Backups have whole seconds.
     let _ = shop.bed.sh("manager", "sleep 1").ok();
     let _ = shop.up(&file(2), "").ok();
-    shop.skep("stack restore shop").fails("skep service update --force shop_migrate");
+    shop.skep("stack restore shop").fails("shop_migrate has run after that time, so the next deploy runs it again");
 
     let _ = shop.skep("stack stop shop").ok();
     shop.await_target("manager");
