@@ -103,7 +103,8 @@ pub(super) fn of_history(bin: &Path, seconds: u64) -> bool {
         await_sync(&bed, name);
     }
     skep(&bed, "volume backup with");
-    let flush = || bed.sh("manager", "skep volume files --at '0 seconds ago' with").ok();
+    // The plan of a restore makes the holder send its changes.
+    let flush = || bed.sh("manager", "skep volume restore --at '0 seconds ago' with").fails("add --yes");
     flush();
     let (before, count) = (store.usage("swarm/with/history"), std::cell::Cell::new(0.0));
     println!("| Each second | With a history | Without (ratio) |\n|---|---|---|");
