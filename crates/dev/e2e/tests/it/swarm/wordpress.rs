@@ -258,7 +258,7 @@ mod long {
             let _ = m(&format!("node update --availability drain {host}")).ok();
             wait("the database to wait for its node", || {
                 let ps = m("service ps --no-trunc --format {{.CurrentState}}|{{.Error}} mysql").out;
-                that(ps.contains("Pending") && ps.contains("no suitable node (scheduling constraints not satisfied"), ps)
+                that(ps.contains("Pending") && ps.contains(&format!("waiting for {host}, which has its volume")), ps)
             });
             let site = format!("http://{}/", bed.address(host));
             Browser::new(bed.scratch(), "visitor").shows(&site, "Error establishing a database connection");
