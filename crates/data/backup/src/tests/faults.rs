@@ -147,6 +147,7 @@ fn run(seed: u64) -> (u32, u32) {
     (10 - failed, failed)
 }
 
+/// `SKEP_SEEDS=1000` tries more faults.
 #[test]
 fn each_backup_that_succeeds_can_be_restored() {
     let seeds = std::env::var("SKEP_SEEDS").map_or(12, |seeds| seeds.parse().expect("a number"));

@@ -74,14 +74,16 @@ pub(super) fn restores(bin: &Path, count: u64) -> bool {
     let bed = Testbed::swarm_with_defaults(4, 1);
     load_busybox(&bed);
     let _ = bed.sh("worker3", "skep swarm leave").ok();
-    let _ = bed.sh("manager", "skep node rm --force worker3; mkdir -p shop/data").ok();
+    // Directories below `/run` become no volumes.
+    let shop = bed.disk().join("shop").display().to_string();
+    let _ = bed.sh("manager", &format!("skep node rm --force worker3; mkdir -p {shop}/data")).ok();
     let store = ObjectStore::start(&bed);
     store.protect(&bed);
     let system =
         ["/lib", "/lib64", "/usr"].into_iter().filter(|dir| Path::new(dir).exists()).map(|dir| format!("\"{dir}:{dir}:ro\","));
     let file = COMPOSE.replace("BIN", &bin.display().to_string()).replace("SYSTEM", &system.collect::<String>());
-    std::fs::write(bed.scratch().join("shop/compose.yaml"), file).unwrap_or_else(|e| panic!("{e}"));
-    let _ = bed.sh("manager", "cd shop && skep up --yes").ok();
+    std::fs::write(format!("{shop}/compose.yaml"), file).unwrap_or_else(|e| panic!("{e}"));
+    let _ = bed.sh("manager", &format!("cd {shop} && skep up --yes")).ok();
     let _ = in_app(&bed, "manager", SCHEMA, 0).ok();
     await_histories(&bed);
     let taken = std::thread::scope(|scope| {
@@ -119,7 +121,7 @@ pub(super) fn restores(bin: &Path, count: u64) -> bool {
         ["manager", "worker1", "worker2"].iter().for_each(|host| bed.power_off(host));
         (load.join().unwrap_or_default(), lost_at)
     });
-    let init = format!("mv shop lost; skep swarm init --advertise-addr {}", bed.address("worker3"));
+    let init = format!("mv {shop} {shop}.lost; skep swarm init --advertise-addr {}", bed.address("worker3"));
     let _ = bed.sh("worker3", &format!("{init}; skep recover --key key --replace --yes")).ok();
     let (rows, without_file, is_intact) = check(&bed, "worker3");
     let missing = taken.iter().find(|order| rows.iter().any(|rows| order.0 > *rows)).map_or(0.0, |order| lost_at - order.2);
