@@ -29,6 +29,9 @@ pub struct BackupSchedule {
     /// The backups by their name in the target: that of the volume, or of the service with `.dump`.
     #[serde(default)]
     pub items: BTreeMap<String, BackupItem>,
+    /// The volumes that should have a history but are not mounted, each with the cause, and the time at which that was reported.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unmounted: BTreeMap<String, (crate::journal::PeriodicCause, Time)>,
 }
 
 /// The backups of one volume, or of the output of a command.

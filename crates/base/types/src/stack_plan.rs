@@ -394,6 +394,8 @@ pub enum RestoreEffect {
     OtherVersions,
     /// The backups of the stack are not of one night.
     Apart,
+    /// The files of this volume are older than the deploy that is undone.
+    LacksHistory,
     /// The version of their time is no longer listed.
     UnknownVersion,
     /// The stack returns to the version with this number and time.

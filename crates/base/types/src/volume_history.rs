@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::backup::{BackupAccess, BackupFailure};
+use crate::journal::PeriodicCause;
 use crate::{JournalId, Time};
 
 /// Time for which the changes are kept in the target.
@@ -56,6 +57,8 @@ pub struct HistoryReport {
     pub end: Option<HistoryMark>,
     /// A backup would begin a journal: the volume is mounted, and its disk has space.
     pub can_record: bool,
+    /// The reason why the volume is not mounted.
+    pub obstacle: Option<PeriodicCause>,
     /// The time from which the target lacks changes, if that is too long ago.
     pub failure: Option<BackupFailure>,
 }

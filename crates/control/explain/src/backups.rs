@@ -34,10 +34,11 @@ fn line(BackupStatus { name, item, is_dump, .. }: &BackupStatus, now: Time) -> S
 }
 
 /// Describes the times to which a volume can return, and what the loss of all hosts would cost if that is more than usual.
-fn history(BackupStatus { name, item, .. }: &BackupStatus, now: Time) -> Option<String> {
-    let text = match &item.history_failure {
-        Some(failure) => format!("the changes since {} are not in the target: {}", ago(failure.at, now), failure.text),
-        None => format!("any second since {} can be restored", ago(item.history?.start(now), now)),
+fn history(BackupStatus { name, item, history_obstacle, .. }: &BackupStatus, now: Time) -> Option<String> {
+    let text = match (&item.history_failure, history_obstacle) {
+        (Some(failure), _) => format!("the changes since {} are not in the target: {}", ago(failure.at, now), failure.text),
+        (None, Some(cause)) => format!("none, because it {}", skep_plan::status::periodic_cause(cause)),
+        (None, None) => format!("any second since {} can be restored", ago(item.history?.start(now), now)),
     };
     Some(format!("  History of {name}: {text}"))
 }

@@ -108,6 +108,9 @@ fn restore_effect(name: &str, effect: &RestoreEffect) -> String {
             "WARNING: some of these backups are from after a later deploy. --at chooses earlier ones".to_owned()
         }
         RestoreEffect::Apart => "WARNING: these backups are more than an hour apart. --at chooses earlier ones".to_owned(),
+        RestoreEffect::LacksHistory => {
+            format!("WARNING: {name} has no history up to the deploy, so it also loses changes from before it")
+        }
         RestoreEffect::UnknownVersion => {
             "WARNING: the version of that time is no longer listed, so the present one gets the files".to_owned()
         }

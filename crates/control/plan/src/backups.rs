@@ -37,7 +37,7 @@ use skep_types::{MoveId, ServiceId, Time};
 use skep_units::text::brief;
 
 use crate::{moving, slot, volume};
-pub use history::{HistoryGroup, histories, is_lost, keeps_history, with_reports};
+pub use history::{HistoryGroup, histories, history_obstacle, is_lost, keeps_history, with_reports};
 pub(crate) use makers::is_maker;
 pub use named::{TargetContent, names_in};
 pub use records::{expected, note_in_records};
@@ -121,6 +121,7 @@ pub fn revise(
     }
     if !history::allows_history(settings) {
         state.items.values_mut().for_each(|item| (item.history, item.history_failure) = (None, None));
+        state.unmounted.clear();
     }
     if !service.spec.mode.is_stopped() {
         state.items.values_mut().for_each(|item| item.unchanged = None);
@@ -361,6 +362,7 @@ fn note_due(state: &mut BackupSchedule, settings: &Backup, sources: &BTreeMap<St
     if !sources.is_empty() {
         // Volumes that the service no longer uses.
         state.items.retain(|name, item| sources.contains_key(name) || item.attempt.is_some());
+        state.unmounted.retain(|name, _| sources.contains_key(name));
     }
     for (name, source) in sources {
         let is_current = |name: &String| {

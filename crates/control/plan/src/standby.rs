@@ -38,7 +38,7 @@ pub(crate) use directory::{expected_return, is_in_use as uses_directory};
 pub use ends::add_ends;
 pub(crate) use handover::holds;
 pub use journal::{JournalRestart, awaited_restart, has_journals, is_switching, wants_journal};
-pub(crate) use journal::{needs_consent, restart_for};
+pub(crate) use journal::{needs_consent, restart_for, shortened};
 pub(crate) use manual::cause as manual_cause;
 pub use manual::{for_nodes, may_keep, set_manual};
 pub use step::{PrimaryState, StandbyFacts, StandbyVerdict, judge_standby};

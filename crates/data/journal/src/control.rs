@@ -70,6 +70,8 @@ pub enum Request {
     /// Record the changes of the held volumes for their target, and end the hold. Those without a history begin this one, each in the
     /// directory with its name below the path.
     Record(JournalId, PathBuf),
+    /// Note that no other node has the files in use of some volumes.
+    Confirm(Vec<String>),
     /// Close the files with the changes of some volumes so far.
     Cut(Vec<String>),
     /// End the history of a volume.

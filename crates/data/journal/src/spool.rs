@@ -27,6 +27,10 @@ const BUFFER: usize = 64 << 10;
 pub struct Spool {
     dir: PathBuf,
     state: HistoryState,
+    /// Shared by the volumes of the last backup.
+    pub group: JournalId,
+    /// The last time at which these were known to be the files in use: that of a change, or of a confirmation by the managers.
+    pub current: Time,
     /// The file that begins at `state.closed`.
     #[serde(skip)]
     open: Option<BufWriter<File>>,
@@ -102,7 +106,13 @@ impl Spool {
     /// Begins a journal. Its directory is created with the first file.
     #[must_use]
     pub fn new(dir: PathBuf, id: JournalId) -> Self {
-        Self { dir, state: HistoryState { end: HistoryMark { id, position: 0 }, closed: 0 }, open: None }
+        Self {
+            dir,
+            state: HistoryState { end: HistoryMark { id, position: 0 }, closed: 0 },
+            group: id,
+            current: Time::default(),
+            open: None,
+        }
     }
 
     /// Returns its positions.
@@ -125,6 +135,11 @@ impl Spool {
     /// # Errors
     /// The disk is short of space, or reports an error. The journal must end then.
     pub fn append(&mut self, draft: &mut Draft) -> io::Result<()> {
+        self.current = skep_types::clock::now();
+        self.write(draft)
+    }
+
+    fn write(&mut self, draft: &mut Draft) -> io::Result<()> {
         let file = self.open.take().map_or_else(|| self.create_file(), Ok)?;
         self.open.insert(file).write_all(draft.at(self.state.end.id, self.state.end.position))?;
         self.state.end.position += draft.length();
@@ -136,7 +151,8 @@ impl Spool {
     /// # Errors
     /// Those of [`append`](Self::append).
     pub fn cut(&mut self, time: Time) -> io::Result<HistoryMark> {
-        self.append(&mut Draft::new(&Record { time, change: Change::Begin, modified: Vec::new() }, &[])?)?;
+        self.current = self.current.max(time);
+        self.write(&mut Draft::new(&Record { time, change: Change::Begin, modified: Vec::new() }, &[])?)?;
         self.close().map(|()| self.state.end)
     }
 

@@ -14,6 +14,7 @@ use skep_journal::control::Request;
 use skep_journal::spool::{self, Waiting};
 use skep_types::backup::BackupFailure;
 use skep_types::clock::now;
+use skep_types::journal::PeriodicCause;
 use skep_types::sync::lock;
 use skep_types::volume_history::{HistoryOrder, HistoryReport};
 use skep_types::{MoveId, Time};
@@ -40,11 +41,28 @@ const DUTY: MoveId = MoveId(0);
 /// True if a container writes to one of these volumes without a mount. A history of the others would then be restored beside its older
 /// files. Single files and projects do not count: most are settings or code, and their services would never have a history.
 pub(crate) fn has_unrecorded(engine: &Engine, volumes: &[String]) -> bool {
-    volumes.iter().any(|name| {
-        engine.volumes.mounts.state(name).is_none()
-            && !engine.writers(std::slice::from_ref(name)).is_empty()
-            && !engine.volumes.periodic_cause(name).is_some_and(|cause| cause.is_static())
-    })
+    volumes.iter().filter_map(|name| obstacle(engine, name)).any(|cause| !cause.is_static())
+}
+
+/// Returns the reason why the containers of a volume use it without a mount.
+fn obstacle(engine: &Engine, name: &String) -> Option<PeriodicCause> {
+    let is_used = || !engine.writers(std::slice::from_ref(name)).is_empty();
+    let is_plain = engine.volumes.mounts.state(name).is_none();
+    is_plain.then(|| {
+        engine
+            .volumes
+            .periodic_cause(name)
+            .filter(|cause| cause.is_static() || is_used())
+            .or_else(|| is_used().then_some(PeriodicCause::AwaitsRestart))
+    })?
+}
+
+/// Sends a request to the server of the mounts. Without one, there are no histories. Blocks.
+fn call(engine: &Engine, request: &Request) -> io::Result<()> {
+    match engine.volumes.mounts.connect() {
+        Err(error) if error.kind() == ErrorKind::NotConnected => Ok(()),
+        client => client?.call(request).map(drop),
+    }
 }
 
 /// The progress of a group.
@@ -87,15 +105,8 @@ pub(crate) struct Histories {
 }
 
 impl Group {
-    fn call(&self, request: &Request) -> io::Result<()> {
-        match self.engine.volumes.mounts.connect() {
-            Err(error) if error.kind() == ErrorKind::NotConnected => Ok(()),
-            client => client?.call(request).map(drop),
-        }
-    }
-
     fn end_histories(&self) -> io::Result<()> {
-        self.order.volumes.iter().try_for_each(|name| self.call(&Request::EndHistory(name.clone())))
+        self.order.volumes.iter().try_for_each(|name| call(&self.engine, &Request::EndHistory(name.clone())))
     }
 
     fn waiting(&self) -> io::Result<Vec<(&String, Waiting)>> {
@@ -119,7 +130,7 @@ impl Group {
         if earlier.is_empty() && !(is_due && self.order.volumes.iter().any(is_recorded)) {
             return Ok(());
         }
-        self.call(&Request::Cut(self.order.volumes.clone()))?;
+        call(&self.engine, &Request::Cut(self.order.volumes.clone()))?;
         let mut files = self.waiting()?;
         // A journal that has a file, and is missing afterwards, has ended.
         mounts.refresh_now()?;
@@ -177,7 +188,7 @@ impl Group {
         }
     }
 
-    fn report(&self, name: &str) -> HistoryReport {
+    fn report(&self, name: &String) -> HistoryReport {
         let mount = self.engine.volumes.mounts.state(name);
         let end = mount.as_ref().and_then(|state| Some(state.history?.end));
         let dir = self.engine.volumes.spools().join(name);
@@ -189,7 +200,12 @@ impl Group {
             Some(at) => Some((at, progress.error.as_deref().unwrap_or("the target is slower than the changes"))),
             None => (is_possible && !can_record).then(|| (now(), "its node has too little free space")),
         };
-        HistoryReport { end, can_record, failure: failure.map(|(at, text)| BackupFailure { at, text: text.to_owned() }) }
+        HistoryReport {
+            end,
+            can_record,
+            obstacle: obstacle(&self.engine, name),
+            failure: failure.map(|(at, text)| BackupFailure { at, text: text.to_owned() }),
+        }
     }
 }
 
@@ -222,8 +238,17 @@ impl Histories {
         }
     }
 
+    /// Notes that the leader takes this host for the holder of some volumes. If that fails, their histories only end earlier.
+    async fn confirm(&self, volumes: Vec<String>) {
+        let engine = Arc::clone(&self.engine);
+        if volumes.iter().any(|name| engine.volumes.mounts.state(name).is_some()) {
+            let _ = tokio::task::spawn_blocking(move || call(&engine, &Request::Confirm(volumes))).await;
+        }
+    }
+
     /// Keeps exactly these histories. Returns the state of each volume.
     pub(crate) async fn order(&self, orders: Vec<HistoryOrder>) -> Vec<(String, HistoryReport)> {
+        self.confirm(orders.iter().flat_map(|order| order.volumes.clone()).collect()).await;
         // The leader must not take a history for ended that the last backup has begun.
         self.engine.volumes.mounts.refresh().await;
         let (ordered, spooled) = (BTreeSet::from_iter(orders.iter().flat_map(|order| order.volumes.clone())), self.spooled());
@@ -258,6 +283,7 @@ impl Histories {
     pub(crate) async fn flush(&self, volumes: &[String]) {
         let has_any = |group: &Arc<Group>| group.order.volumes.iter().any(|name| volumes.contains(name));
         let groups = Vec::from_iter(lock(&self.state).0.iter().map(|running| Arc::clone(&running.group)).filter(has_any));
+        self.confirm(volumes.to_vec()).await;
         for group in groups {
             group.send(&self.senders, true).await;
         }

@@ -131,8 +131,15 @@ impl Client<'_> {
                 let mark = |mount: &Arc<Mount>| Some((mount.volume.clone(), mount.mark_history(new, &spools, time)?));
                 return Ok(Response::Recording(time, held.mounts.iter().filter_map(mark).collect()));
             }
-            Request::Cut(volumes) => volumes.iter().flat_map(|volume| self.find(volume)).for_each(|mount| mount.cut_history()),
-            Request::EndHistory(volume) => drop(self.find(&volume).map(|mount| mount.take_history())),
+            Request::Confirm(volumes) => {
+                server
+                    .mounts()
+                    .iter()
+                    .filter(|mount| volumes.contains(&mount.volume))
+                    .for_each(|mount| mount.confirm_history());
+            }
+            Request::Cut(volumes) => server.cut_histories(|mount| volumes.contains(&mount.volume)),
+            Request::EndHistory(volume) => self.find(&volume).iter().for_each(|mount| server.end_history(mount)),
             Request::Watch(volume) => {
                 let mount = self.find(&volume)?;
                 self.watcher = Some((mount.id, mount.watchers.add()));

@@ -143,7 +143,7 @@ impl Server {
     /// Closes the descriptors of a mount. Calls on it fail from now on.
     pub(crate) fn forget(&self, mount: &Mount) {
         // The daemon takes the files of a history for complete as soon as it misses the mount.
-        drop(mount.take_history());
+        self.end_history(mount);
         self.mounts.write().unwrap_or_else(PoisonError::into_inner).remove(&mount.id);
         mount.journal().into_iter().for_each(|journal| journal.link.end(journal.id, None));
         self.release(mount.id);
@@ -194,7 +194,8 @@ impl Server {
         let _unchanged = Vec::from_iter(mounts.iter().map(|mount| mount.changes.write()));
         let mut file = File::from(memfd_create("journals", MemfdFlags::CLOEXEC)?);
         let links = Vec::from_iter(self.links().iter().map(|link| link.save()));
-        let histories = mounts.iter().filter_map(|mount| Some((mount.id, mount.take_history()?))).collect();
+        self.cut_histories(|_| true);
+        let histories = mounts.iter().filter_map(|mount| Some((mount.id, lock(&mount.spool).take()?))).collect();
         file.write_all(&skep_msgpack::to_vec(&Saved { links, histories }).map_err(io::Error::other)?)?;
         self.shared.keeper.hold(PROGRAM, OwnedFd::from(program));
         self.shared.keeper.hold(JOURNALS, OwnedFd::from(file));

@@ -3,6 +3,7 @@
 use std::fs;
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -60,10 +61,12 @@ fn find_user(dir: &Path) -> Option<String> {
     let is_inside = |link: &Path| fs::read_link(link).is_ok_and(|target| target.starts_with(dir));
     // The mode of such a link shows how its file was opened.
     let writes = |link: &Path| fs::symlink_metadata(link).is_ok_and(|found| !found.permissions().readonly());
+    // A backup has such a file while it watches the disk.
+    let has_name = |link: &Path| fs::metadata(link).is_ok_and(|found| found.nlink() > 0);
     let uses = |process: &PathBuf| {
         let mut files = fs::read_dir(process.join("fd")).into_iter().flatten().flatten().map(|entry| entry.path());
         fs::read_link(process.join("ns/mnt")).is_ok_and(|namespace| namespace == own)
-            && (is_inside(&process.join("cwd")) || files.any(|link| is_inside(&link) && writes(&link)))
+            && (is_inside(&process.join("cwd")) || files.any(|link| is_inside(&link) && writes(&link) && has_name(&link)))
     };
     let process = fs::read_dir("/proc").ok()?.flatten().map(|entry| entry.path()).find(uses)?;
     let name = fs::read_to_string(process.join("comm")).unwrap_or_default();

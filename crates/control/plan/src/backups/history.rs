@@ -13,7 +13,8 @@ use std::time::Duration;
 use skep_options::backup::Backup;
 use skep_state::{ServiceTag, Store};
 use skep_types::backoff::Backoff;
-use skep_types::backup::{BackupFailure, BackupItem, NODE};
+use skep_types::backup::{BackupFailure, BackupItem, BackupSchedule, NODE};
+use skep_types::journal::PeriodicCause;
 use skep_types::object::{NodeState, Service};
 use skep_types::stored_backup::StoredBackup;
 use skep_types::volume_history::{History, HistoryReport, WINDOW};
@@ -22,7 +23,8 @@ use skep_units::text::brief;
 
 use super::makers::partners;
 use super::{MAX_ERROR, RETRY, sources};
-use crate::standby::has_journals;
+use crate::standby::{has_journals, shortened, wants_journal};
+use crate::volume;
 
 /// Least time after the start of a backup before the next one: for a history that has ended, and for one that has grown.
 const PAUSE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_mins(15));
@@ -42,6 +44,10 @@ pub struct HistoryGroup {
     pub volumes: BTreeSet<String>,
     /// The history continues while no container runs.
     pub keeps_mounts: bool,
+    /// Their tasks ask for mounts.
+    wants_journal: bool,
+    /// The last time at which one of them has got another holder or other files.
+    replaced_at: Time,
 }
 
 /// A database that needs a lock would not start from the moments of a history.
@@ -61,6 +67,15 @@ pub fn keeps_history(store: &Store, service: &Service) -> bool {
 #[must_use]
 pub fn is_lost(store: &Store, volume: &str) -> bool {
     store.volume(volume).is_some_and(|record| store.node(record.holder).is_none_or(|node| node.state == NodeState::Down))
+}
+
+/// Returns the reason why a volume lacks the mount for its history. A task that is newer than the report may have brought it.
+#[must_use]
+pub fn history_obstacle(store: &Store, volume: &str) -> Option<PeriodicCause> {
+    let users = volume::users(store, volume);
+    let (cause, since) = users.iter().find_map(|user| user.service.backup.as_ref()?.unmounted.get(volume))?;
+    let has_old_task = users.iter().any(|user| user.tasks(store).any(|task| task.meta.created_at <= *since));
+    (*cause != PeriodicCause::AwaitsRestart || has_old_task).then(|| cause.clone())
 }
 
 /// Returns a state that has only the history of a volume after a new backup.
@@ -86,7 +101,10 @@ pub fn histories(store: &Store) -> BTreeMap<NodeId, Vec<HistoryGroup>> {
         let groups = sources(store, service, settings).into_values().filter_map(|source| Some((source.node?, source.group)));
         let keeps_mounts = !service.spec.mode.is_stopped() || service.is_asleep();
         for (node, volumes) in groups.collect::<BTreeSet<_>>() {
-            all.entry(node).or_default().push(HistoryGroup { service: Arc::clone(service), volumes, keeps_mounts });
+            let replaced_at =
+                volumes.iter().filter_map(|name| store.volume(name)).map(|record| record.since).max().unwrap_or_default();
+            let (wants_journal, service) = (wants_journal(store, service), Arc::clone(service));
+            all.entry(node).or_default().push(HistoryGroup { service, volumes, keeps_mounts, wants_journal, replaced_at });
         }
     }
     all.retain(|node, _| store.node(*node).is_some_and(|node| has_journals(node)));
@@ -101,8 +119,10 @@ fn note(item: &mut BackupItem, report: &HistoryReport, now: Time) -> bool {
         item.history_attempts = 0;
     }
     let keeps_ending = item.history.is_none() && report.can_record && item.history_attempts >= REPORTED_ATTEMPTS;
-    let ended =
-        keeps_ending.then(|| BackupFailure { at: now, text: "its history keeps ending: see the log of its node".to_owned() });
+    let ended = keeps_ending.then(|| BackupFailure {
+        at: now,
+        text: "its history keeps ending: volume-fs.log in the exec root of its node has the cause".to_owned(),
+    });
     // The first time stays, because the node forgets it, and each change is a write to the log.
     let first = item.history_failure.as_ref().map(|failure| failure.at);
     let failure = |new: BackupFailure| BackupFailure { at: first.unwrap_or(new.at), text: brief(&new.text, MAX_ERROR) };
@@ -117,7 +137,7 @@ fn note(item: &mut BackupItem, report: &HistoryReport, now: Time) -> bool {
     }
 }
 
-/// Returns a service with the reports about one of its groups. `None` if nothing changes, or if the reports may be older than a backup.
+/// Returns a service with the reports about one of its groups. `None` if nothing changes.
 #[must_use]
 pub fn with_reports(
     service: &Service,
@@ -126,18 +146,34 @@ pub fn with_reports(
     now: Time,
 ) -> Option<Service> {
     let (old, known) = (service.backup.as_deref()?, asked.service.backup.as_deref()?);
+    let mut state = old.clone();
+    for name in &asked.volumes {
+        let cause =
+            reports.get(name).and_then(|report| report.obstacle.clone()).filter(|_cause| asked.wants_journal).map(shortened);
+        let earlier = state.unmounted.remove(name).filter(|(earlier, _)| Some(earlier) == cause.as_ref());
+        state.unmounted.extend(earlier.or(cause.map(|cause| (cause, now))).map(|found| (name.clone(), found)));
+    }
+    // Otherwise the reports may be older than a backup.
     let is_settled = |name: &String| {
         let item = old.items.get(name);
         item == known.items.get(name) && item.is_none_or(|item| item.attempt.is_none())
     };
-    if !asked.volumes.iter().all(is_settled) {
-        return None;
+    if asked.volumes.iter().all(is_settled) {
+        note_group(&mut state, asked, reports, now);
     }
-    let mut state = old.clone();
+    (state != *old).then(|| Service { backup: Some(Box::new(state)), ..service.clone() })
+}
+
+fn note_group(state: &mut BackupSchedule, asked: &HistoryGroup, reports: &BTreeMap<String, HistoryReport>, now: Time) {
     let mut own = Vec::from_iter(state.items.iter_mut().filter(|(name, _)| asked.volumes.contains(*name)));
     let count = |items: &[(&String, &mut BackupItem)]| items.iter().filter(|(_, item)| item.history.is_some()).count();
     let (mut is_needed, before) = (false, count(&own));
     for (name, item) in &mut own {
+        // A failover, move, restore or stop explains the end of a history.
+        let is_explained = !asked.keeps_mounts || item.last.is_some_and(|last| last.at < asked.replaced_at);
+        if is_explained && item.failure.is_none() && item.due.is_none() {
+            item.history_attempts = 0;
+        }
         is_needed |= reports.get(*name).is_some_and(|report| note(item, report, now));
     }
     // A group is restored only as far as each of its histories leads.
@@ -146,5 +182,4 @@ pub fn with_reports(
         (item.due, item.failures, item.retry_at) = (Some(now), 0, None);
         item.history_attempts = item.history_attempts.saturating_add(1);
     }
-    (state != *old).then(|| Service { backup: Some(Box::new(state)), ..service.clone() })
 }

@@ -13,15 +13,14 @@ use skep_types::object::{Service, TaskState};
 use skep_types::operation::{Operation, StackRestore, VolumeRestore};
 use skep_types::spec::ServiceSpec;
 use skep_types::stack::{Stack, StackVersion};
-use skep_types::stack_plan::{Question, RestoreEffect, RestoreGoal, StackPlan};
+use skep_types::stack_plan::{Notice, Question, RestoreEffect, RestoreGoal, StackPlan};
 use skep_types::stored_backup::StoredBackup;
 use skep_types::volume::on_node;
 
 use super::{plan_version, stop};
-use crate::backups::keeps_history;
+use crate::backups::history_obstacle;
 use crate::deploy::runs_at_each_update;
 use crate::protection::has_previous_manager;
-use crate::standby::wants_journal;
 use crate::volume::{self, tied};
 
 /// Backups that are further apart are not of one night.
@@ -82,6 +81,10 @@ pub(super) fn plan(store: &Store, stack: &str, goal: &RestoreGoal, plan: &mut St
     let without = goal.found.iter().filter(|(name, found)| **found == Ok(None) && stays_mounted(store, plan, name));
     let without_backups: Vec<String> = without.map(|(name, _)| name.clone()).collect();
     let mut effects: Vec<_> = without_backups.iter().map(|name| (name.clone(), RestoreEffect::KeepsFiles)).collect();
+    // A user who has named a time sees those of the files beside it. That of a deploy has a fraction.
+    let deploy = goal.selection.until.filter(|until| until.is_exact() && *until < Time::LATEST);
+    let earlier = chosen.iter().flat_map(|restore| &restore.backups).filter(|backup| Some(backup.time) < deploy);
+    effects.extend(earlier.map(|backup| (backup.volume.clone(), RestoreEffect::LacksHistory)));
     effects.extend(effects_of_times(store, stack, &goal.history, &chosen));
     effects.extend(chosen.iter().flat_map(|restore| effects_on_users(store, stack, &own, restore)));
     plan.questions.splice(0..0, effects.into_iter().map(|(name, effect)| (name, Question::Restore(effect))));
@@ -120,11 +123,10 @@ fn check_choice(stack: &str, goal: &RestoreGoal, own: &[String], chosen: &[Volum
 /// the version back further: most are settings. The plan still warns about them.
 fn deciding(store: &Store, chosen: &[VolumeRestore], until: Option<Time>) -> Vec<VolumeRestore> {
     let reaches = |backup: &StoredBackup| backup.time.is_exact() && until.is_some_and(|until| backup.time >= until);
-    let asks = |user: &volume::User| keeps_history(store, &user.service) && wants_journal(store, &user.service);
     let mut deciding = chosen.to_vec();
     if chosen.iter().flat_map(|restore| &restore.backups).any(reaches) {
         for restore in &mut deciding {
-            restore.backups.retain(|backup| backup.time.is_exact() || !volume::users(store, &backup.volume).iter().any(asks));
+            restore.backups.retain(|backup| !history_obstacle(store, &backup.volume).is_some_and(|cause| cause.is_static()));
         }
     }
     deciding
@@ -180,6 +182,8 @@ fn add_version(store: &Store, stack: &str, history: &Stack, time: Time, plan: &m
     let version = version_at(history, time);
     if let Some(version) = version.filter(|version| Some(*version) != version_at(history, Time(i64::MAX))) {
         plan_version(store, stack, history, &version.number.to_string(), true, plan)?;
+        // Its changes are undone with the files.
+        plan.notices.retain(|(_, notice)| !matches!(notice, Notice::Migration));
         if plan.has_services() {
             let mut effects = vec![(stack.to_owned(), RestoreEffect::Returns(version.number, version.started))];
             effects.extend(plan.removals.iter().map(|name| (name.clone(), RestoreEffect::Removed)));

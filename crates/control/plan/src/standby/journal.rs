@@ -52,6 +52,11 @@ fn standbys<'a>(store: &'a Store, service: &Service) -> impl Iterator<Item = &'a
 /// Returns the restart that gives the volumes of a service their journal.
 #[must_use]
 pub fn awaited_restart(store: &Store, service: &Service) -> Option<JournalRestart> {
+    if standbys(store, service).next().is_none() {
+        let waits = |name: &String| crate::backups::history_obstacle(store, name) == Some(PeriodicCause::AwaitsRestart);
+        let names = store.all_volume_names(service).into_iter().filter(|_name| !service.spec.mode.is_job());
+        return names.filter(waits).map(|name| restart_for(store, &name)).max();
+    }
     let all = standbys(store, service).flat_map(|standby| &standby.periodic);
     all.filter(|(_, cause)| **cause == PeriodicCause::AwaitsRestart).map(|(volume, _)| restart_for(store, volume)).max()
 }
@@ -97,6 +102,14 @@ pub(crate) fn needs_consent(store: &Store, standby: &Standby) -> bool {
     standby.at_risk().any(|(name, _)| store.sets_with(name).any(|set| is_own(set) && is_strict(set)))
 }
 
+/// Limits the text of a node before it is stored.
+pub(crate) fn shortened(cause: PeriodicCause) -> PeriodicCause {
+    match cause {
+        PeriodicCause::MountFailed(text) => PeriodicCause::MountFailed(brief(&text, super::MAX_ERROR)),
+        other => other,
+    }
+}
+
 /// Adds what the nodes report about the volumes without a journal.
 pub(super) fn with_kinds(
     mut standby: Standby,
@@ -106,12 +119,8 @@ pub(super) fn with_kinds(
     let is_real = |report: &&StandbyReport| report.version > 0;
     // The tasks of a takeover have stopped, which must not hide why the copy may lack commits.
     if let Some(report) = of_primary.filter(is_real).filter(|_report| standby.step != StandbyStep::TakingOver) {
-        let shorten = |cause: &PeriodicCause| match cause {
-            PeriodicCause::MountFailed(text) => PeriodicCause::MountFailed(brief(text, super::MAX_ERROR)),
-            other => other.clone(),
-        };
         let own = report.periodic.iter().filter(|(name, _)| standby.volumes.contains(name));
-        standby.periodic = own.map(|(name, cause)| (name.clone(), shorten(cause))).collect();
+        standby.periodic = own.map(|(name, cause)| (name.clone(), shortened(cause.clone()))).collect();
     }
     standby.has_changes = of_standby.filter(is_real).map_or(standby.has_changes, |report| report.has_changes);
     standby

@@ -48,6 +48,8 @@ pub struct BackupStatus {
     pub next: Option<Time>,
     /// The stored state. It has the attempt also if another volume of the same moment stores that.
     pub item: BackupItem,
+    /// The reason why the volume has no history, although it should.
+    pub history_obstacle: Option<skep_types::journal::PeriodicCause>,
     /// Their problems, the most serious one first.
     pub problems: Vec<Problem>,
 }
@@ -56,7 +58,17 @@ impl Backups {
     fn status(&self, name: &str, item: BackupItem, problems: Vec<Problem>) -> BackupStatus {
         let Self { keeper, is_dump, .. } = *self;
         let (to, next) = (self.to.clone(), self.next.map(|next| next.at));
-        BackupStatus { name: name.to_owned(), to, keeper, is_dump, is_scheduled: true, next, item, problems }
+        BackupStatus {
+            name: name.to_owned(),
+            to,
+            keeper,
+            is_dump,
+            is_scheduled: true,
+            next,
+            item,
+            history_obstacle: None,
+            problems,
+        }
     }
 }
 
@@ -82,7 +94,7 @@ pub(super) fn of_service(store: &Store, service: &Service, now: Time) -> Option<
         problem::sort(&mut problems);
         let shared = || state.items.values().filter(|other| other.together.contains(name)).find_map(|other| other.attempt);
         let status = backups.status(name, BackupItem { attempt: item.attempt.or_else(shared), ..item.clone() }, problems);
-        backups.items.push(status);
+        backups.items.push(BackupStatus { history_obstacle: crate::backups::history_obstacle(store, name), ..status });
     }
     Some(backups)
 }

@@ -111,7 +111,15 @@ fn history_leads_to_the_files_of_each_time_through_backups_and_upgrades() {
             _ => {}
         }
     }
-    pair.connect().unwrap().call(&Request::EndHistory("v".to_owned())).unwrap();
+    let last_record = |request| {
+        pair.connect().unwrap().call(&request).unwrap();
+        spool::waiting(&pair.dir.path().join("spools/v")).unwrap().pop().unwrap().read().unwrap().unwrap().1
+    };
+    // Without a confirmation, another node may have later files.
+    let idle = skep_types::clock::now();
+    assert!(last_record(Request::Cut(vec!["v".to_owned()])) < idle);
+    pair.connect().unwrap().call(&Request::Confirm(vec!["v".to_owned()])).unwrap();
+    assert!(last_record(Request::EndHistory("v".to_owned())) > idle);
     assert!(bases.iter().all(|base| base.mark.id == JournalId(1)) && pair.state(None).history.is_none());
     for (round, (known, time, expected)) in states.iter().enumerate().skip(1) {
         for base in [&bases[0], &bases[known - 1]] {

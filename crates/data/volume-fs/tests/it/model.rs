@@ -225,7 +225,9 @@ fn mount_is_refused_where_it_would_miss_changes_and_stays_while_it_is_used() {
     let writer = File::create(path.join("file")).unwrap();
     assert!(client.call(&mount).unwrap_err().to_string().contains(&format!("process {}", std::process::id())));
     drop(writer);
+    let unnamed = tempfile::tempfile_in(&path).unwrap();
     client.call(&mount).unwrap();
+    drop(unnamed);
     assert!(rustix::mount::unmount(&path, rustix::mount::UnmountFlags::empty()).is_err());
     let (reader, unmount) =
         (File::open(path.join("file")).unwrap(), Request::Unmount { volume: "w".to_owned(), is_forced: false });

@@ -14,8 +14,8 @@ use crate::commands::up::run;
 use crate::output::warn;
 use crate::terminal::confirm;
 
-/// Max time for the managers to begin a new standby, and for its primary to report. A first copy can take much longer.
-const BEGINNING: Duration = Duration::from_secs(1);
+/// Max time for the managers to begin a new standby or history, and for its primary to report. A first copy can take much longer.
+const BEGINNING: Duration = Duration::from_secs(3);
 const REPORTING: Duration = Duration::from_secs(10);
 
 /// Returns the state of the data. With `is_new`, it waits until the primaries have reported their mounts.
@@ -23,9 +23,11 @@ async fn report(app: &App, is_new: bool) -> Result<DataReport, Failure> {
     let begun = Instant::now();
     loop {
         let report: DataReport = app.unversioned().get_as("/skep/v1/swarm/data").await?;
+        let has_restart = report.services.iter().all(|service| service.restart.is_some());
         let is_open = |volume: &VolumeData| {
             let has = |reason: &str| volume.problems.iter().any(|problem| problem.reason == reason);
-            (has("no-standby") && begun.elapsed() < BEGINNING) || (has("standby-outdated") && !has("standby-periodic"))
+            (has("no-standby") && !has_restart && begun.elapsed() < BEGINNING)
+                || (has("standby-outdated") && !has("standby-periodic"))
         };
         if !is_new || begun.elapsed() > REPORTING || !report.volumes.iter().any(is_open) {
             return Ok(report);
@@ -52,7 +54,8 @@ pub(super) async fn offer(app: &App, services: &[Value], is_new: bool, has_yes: 
     if all.is_empty() {
         return Ok(());
     }
-    let question = format!("These must restart once, so that their standbys get every commit: {}", all.join(", "));
+    let question =
+        format!("These must restart once, so that their standbys and histories get every commit: {}", all.join(", "));
     if !(has_yes || std::io::stdin().is_terminal()) || !confirm(has_yes, &question)? {
         warn(&format!("WARNING: {question}. Until then, they do not fail over automatically: run skep protect --yes"));
         return Ok(());

@@ -19,7 +19,7 @@ fn recording(journal: u128, changes: u64) -> HistoryReport {
     HistoryReport {
         end: Some(HistoryMark { id: JournalId(journal), position: 1000 + changes }),
         can_record: true,
-        failure: None,
+        ..HistoryReport::default()
     }
 }
 

@@ -172,3 +172,18 @@ fn changes_wait_for_their_target_and_outlive_all_hosts() {
     new(&format!("skep swarm init --advertise-addr {}; skep recover --key key --replace --yes", shop.0.address("worker1")));
     assert_eq!(new("skep service exec shop_db cat /rows/t"), "order");
 }
+
+#[test]
+fn stack_that_runs_before_its_protection_gets_a_history_with_one_restart() {
+    needs!();
+    let Some(image) = images::busybox() else { return skip("needs the static busybox") };
+    let shop = Shop(Testbed::swarm_with_defaults(1, 1));
+    shop.0.load(images::archive(&image, "busybox:latest"));
+    let _ = shop.sh("mkdir -p target shop/uploads").ok();
+    shop.deploy(1);
+    let _ = shop.sh("skep protect --to $PWD/target --key key < /dev/null").ok();
+    shop.await_text("skep why shop", "History of shop_rows: none, because it gets its journal when");
+    assert!(shop.sh("skep protect --yes 2>&1").ok().contains("shop"));
+    shop.await_history();
+    assert_eq!(shop.deploy(1), "Stack shop is up to date");
+}
