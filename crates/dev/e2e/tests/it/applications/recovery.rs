@@ -164,7 +164,10 @@ volumes: {uploads: {}}";
     with_origin(&format!("{}={origin}", shop.volume())).fails(&format!("with origin {origin}, only"));
     with_origin(&format!("shop_uploads={origin}")).fails("shop is stopped meanwhile");
 
-    // A stack that was removed with its data.
+    // A stack that was removed with its data. Until the next backup, the history ends with the files from before the restore.
+    for volume in [shop.volume().as_str(), "shop_uploads"] {
+        let _ = shop.skep(&format!("volume backup {volume}")).ok();
+    }
     shop.await_target("manager");
     let time = shop.bed.sh("manager", "date +%FT%T; sleep 1").ok();
     let directory = shop.volume();
