@@ -352,13 +352,12 @@ impl Testbed {
     #[must_use]
     pub fn processes(&self, host: &str) -> Vec<(String, i64)> {
         let ids = self.docker(host, &["ps", "-q", "--no-trunc"]).ok();
-        let mut all: Vec<(String, i64)> = ids
-            .lines()
-            .map(|id| {
-                let pid = self.docker(host, &["inspect", "--format", "{{.State.Pid}}", id]).ok();
-                (id.to_owned(), pid.parse().unwrap_or_default())
-            })
-            .collect();
+        let process = |id: &str| {
+            let inspected = self.docker(host, &["inspect", "--format", "{{.State.Pid}}", id]);
+            // It may have been removed since the list.
+            (!inspected.err.contains("No such object")).then(|| (id.to_owned(), inspected.ok().parse().unwrap_or_default()))
+        };
+        let mut all: Vec<(String, i64)> = ids.lines().filter_map(process).collect();
         all.sort();
         all
     }
