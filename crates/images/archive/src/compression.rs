@@ -5,8 +5,7 @@ use std::io::{self, BufRead, BufReader, Read};
 use bzip2::bufread::MultiBzDecoder;
 use flate2::bufread::MultiGzDecoder;
 use lzma_rust2::XzReader;
-use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
-use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
+use zstd::stream::raw::{Decoder, Operation};
 
 /// Buffer size of the decompressors in bytes. Larger buffers measured no faster.
 const BUFFER: usize = 128 * 1024;
@@ -21,8 +20,6 @@ const EARLY: u64 = 1 << 20;
 const XZ_BUFFERS: u64 = 1 << 10;
 /// Max memory in KiB for the dictionary of an xz stream. The highest preset of `xz` needs 65 MiB.
 const MAX_XZ_MEMORY: u64 = 68 << 10;
-/// Max size in bytes of a block in a Zstandard stream.
-const ZSTD_BLOCK: u64 = 128 << 10;
 
 /// Compression format of a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -86,7 +83,7 @@ pub fn decompress_within<'a>(mut reader: impl Read + Send + 'a, window: u64) -> 
             Box::new(XzReader::new_mem_limit(reader, true, u32::try_from(memory).unwrap_or(u32::MAX)))
         }
         Compression::Zstd => {
-            Box::new(ZstdReader { source: reader, decoder: FrameDecoder::new(), max_window: window, window: 0 })
+            Box::new(ZstdReader { source: reader, decoder: Decoder::new()?, max_window: window, window: 0, frame: None })
         }
     })
 }
@@ -94,10 +91,12 @@ pub fn decompress_within<'a>(mut reader: impl Read + Send + 'a, window: u64) -> 
 /// Decompresses a Zstandard stream, which may consist of several frames.
 struct ZstdReader<R> {
     source: R,
-    decoder: FrameDecoder,
+    decoder: Decoder<'static>,
     max_window: u64,
     /// Window of the current frame in bytes.
     window: u64,
+    /// Its bytes that were read, and those that they have given. `None` between frames.
+    frame: Option<(u64, u64)>,
 }
 
 fn too_large(window: u64) -> io::Error {
@@ -131,58 +130,28 @@ impl<R: BufRead> ZstdReader<R> {
         };
         if self.window > self.max_window { Err(too_large(self.window)) } else { Ok(head) }
     }
-
-    /// Fails if a small stream fills a large window.
-    fn check_memory(&self) -> io::Result<()> {
-        let decoded = self.decoder.blocks_decoded() as u64 * ZSTD_BLOCK;
-        let is_early = self.decoder.bytes_read_from_source() < EARLY;
-        if is_early && self.window.min(decoded) > MAX_EARLY_WINDOW { Err(too_large(self.window)) } else { Ok(()) }
-    }
-
-    /// Starts the next frame. Returns false at the end of the stream.
-    fn next_frame(&mut self) -> io::Result<bool> {
-        while !self.source.fill_buf()?.is_empty() {
-            let head = io::Cursor::new(self.frame_head()?);
-            match self.decoder.init(head.chain(&mut self.source)) {
-                Ok(()) => return Ok(true),
-                Err(FrameDecoderError::ReadFrameHeaderError(ReadFrameHeaderError::SkipFrame { length, .. })) => {
-                    io::copy(&mut (&mut self.source).take(u64::from(length)), &mut io::sink())?;
-                }
-                Err(e) => return Err(io::Error::other(e)),
-            }
-        }
-        Ok(false)
-    }
-
-    /// Compares the checksum of a complete frame, if it has one.
-    fn verify(&self) -> io::Result<()> {
-        match (self.decoder.get_checksum_from_data(), self.decoder.get_calculated_checksum()) {
-            (Some(stored), Some(actual)) if stored != actual => {
-                Err(io::Error::new(io::ErrorKind::InvalidData, "zstd: wrong checksum"))
-            }
-            _ => Ok(()),
-        }
-    }
 }
 
 impl<R: BufRead> Read for ZstdReader<R> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        while !buf.is_empty() {
-            if self.decoder.is_finished() && self.decoder.can_collect() == 0 {
-                self.verify()?;
-                if !self.next_frame()? {
-                    break;
-                }
-            }
-            while self.decoder.can_collect() < buf.len() && !self.decoder.is_finished() {
-                let missing = buf.len() - self.decoder.can_collect();
-                let strategy = BlockDecodingStrategy::UptoBytes(missing);
-                self.decoder.decode_blocks(&mut self.source, strategy).map_err(io::Error::other)?;
-                self.check_memory()?;
-            }
-            let n = self.decoder.read(buf)?;
-            if n > 0 {
-                return Ok(n);
+        while !buf.is_empty() && (self.frame.is_some() || !self.source.fill_buf()?.is_empty()) {
+            let Some((read, written)) = self.frame else {
+                let head = self.frame_head()?;
+                self.decoder.run_on_buffers(&head, &mut [])?;
+                self.frame = Some((0, 0));
+                continue;
+            };
+            let step = self.decoder.run_on_buffers(self.source.fill_buf()?, buf)?;
+            self.source.consume(step.bytes_read);
+            let (read, written) = (read + step.bytes_read as u64, written + step.bytes_written as u64);
+            self.frame = (step.remaining > 0).then_some((read, written));
+            // A small stream must not fill a large window.
+            if read < EARLY && self.window.min(written) > MAX_EARLY_WINDOW {
+                return Err(too_large(self.window));
+            } else if step.bytes_written > 0 {
+                return Ok(step.bytes_written);
+            } else if step.bytes_read == 0 && self.frame.is_some() {
+                return Err(io::ErrorKind::UnexpectedEof.into());
             }
         }
         Ok(0)
@@ -234,6 +203,9 @@ mod tests {
             }
         }
     }
+
+    /// Max size in bytes of a block in a Zstandard stream.
+    const ZSTD_BLOCK: u64 = 128 << 10;
 
     /// A Zstandard stream with a window of 2^`log` bytes, which consists of `blocks` blocks of equal bytes.
     fn zstd_bomb(log: u8, blocks: usize) -> Vec<u8> {
