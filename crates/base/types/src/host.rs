@@ -11,6 +11,8 @@ use crate::spec::Labels;
 
 /// Free space in bytes that the daemon needs for the files of a task and for its own state. A disk with less counts as full.
 pub const MIN_FREE_SPACE: u64 = 32 << 20;
+/// Free space in bytes that copies, journals and histories leave on a disk, for the tasks and the state of its host.
+pub const RESERVE: u64 = 4 * MIN_FREE_SPACE;
 
 /// An image, as `docker images` and `docker image inspect` show it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]

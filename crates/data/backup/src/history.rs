@@ -9,8 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use serde::{Deserialize, Serialize};
-use skep_types::Time;
+use skep_types::host::RESERVE;
 use skep_types::volume_history::{HistoryMark, WINDOW};
+use skep_types::{JournalId, Time};
 
 use crate::index::BlockIndex;
 use crate::lock::Lock;
@@ -22,8 +23,6 @@ use crate::{damaged, random, unhex};
 const MAX_SIZE: (u64, u64) = (64 << 30, 10);
 /// In a directory, it takes at most this fraction of the space that would be free without it.
 const SHARE: u64 = 4;
-/// Free bytes that segments leave in a directory, for backups and everything else.
-const RESERVE: u64 = 4 * skep_types::host::MIN_FREE_SPACE;
 
 /// The place of a backup in the history of its volume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -169,19 +168,6 @@ impl Repository {
         Ok(listed.into_iter().filter_map(|(name, size)| HistorySegment::of(name, size)).collect())
     }
 
-    /// Returns a time from which each second up to a new backup can be restored.
-    ///
-    /// # Errors
-    /// Those of the storage.
-    pub fn history_start(&self, new: &Backup) -> io::Result<Time> {
-        let (segments, backups) = (self.segments()?, self.backups()?);
-        // The last segments before the new backup may still be on their way.
-        let is_continued = |backup: &&Backup| {
-            backup.mark().map(|mark| mark.id) == new.mark().map(|mark| mark.id) && segments.after(backup).next().is_some()
-        };
-        Ok(backups.iter().find(is_continued).unwrap_or(new).moment())
-    }
-
     /// Returns the changes in a segment.
     ///
     /// # Errors
@@ -203,7 +189,8 @@ impl Repository {
     }
 
     /// Deletes the segments that are too old or too many, or continue none of these backups. With the lock, no further backup has begun.
-    pub(crate) fn trim_history(&self, backups: &[&Backup], lock: &mut Lock<'_>) -> io::Result<()> {
+    /// Returns the start of each history that stays.
+    pub(crate) fn trim_history(&self, backups: &[&Backup], lock: &mut Lock<'_>) -> io::Result<BTreeMap<JournalId, Time>> {
         let segments = self.segments()?;
         let kept = segments.kept(backups, self.storage.free(), skep_types::clock::now());
         let newest = backups.iter().rev().find_map(|backup| backup.mark());
@@ -214,6 +201,7 @@ impl Repository {
             lock.renew()?;
             self.storage.delete(&self.segment(&segment.name))?;
         }
-        Ok(())
+        let start = |backup: &&Backup| Some((backup.mark().filter(|mark| kept.contains(mark))?.id, backup.moment()));
+        Ok(backups.iter().rev().filter_map(start).collect())
     }
 }

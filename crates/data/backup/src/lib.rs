@@ -43,7 +43,7 @@ pub use keep::Keep;
 pub use lock::Writer;
 pub use lost::Losses;
 pub use read::BackupTree;
-pub use repository::{Backup, Repository};
+pub use repository::{Backup, Remaining, Repository};
 pub use storage::{DirectoryStorage, MAX_OBJECT, Part, Storage};
 pub use write::{BackupWriter, Counters, Recording, Source, VerifiedBackup};
 
@@ -65,7 +65,8 @@ fn damaged(name: &str, cause: impl std::fmt::Display) -> io::Error {
 }
 
 /// True if an error shows that an object is lost. Other errors, such as those of the network, say nothing about it.
-fn is_damage(error: &io::Error) -> bool {
+#[must_use]
+pub fn is_damage(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData)
 }
 

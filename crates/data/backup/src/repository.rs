@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use skep_archive::Access;
+use skep_types::{JournalId, Time};
 
 use crate::history::HistoryBase;
 use crate::keep::Keep;
@@ -97,6 +98,15 @@ impl Backup {
     pub(crate) fn sized_packs(&self) -> impl Iterator<Item = (&String, Option<u64>)> {
         self.packs.keys().enumerate().map(|(number, name)| (name, self.sizes.get(number).copied()))
     }
+}
+
+/// The result of deleting backups.
+#[derive(Debug)]
+pub struct Remaining {
+    /// Number of deleted backups.
+    pub deleted: usize,
+    /// For each journal, the time from which its history stays.
+    pub continued: BTreeMap<JournalId, Time>,
 }
 
 /// The backups of a volume in a target.
@@ -229,26 +239,28 @@ impl Repository {
         Ok(sealed.len() as u64)
     }
 
-    /// Deletes old backups, old history, and packs that no backup has needed for a week. Returns the number of deleted backups.
+    /// Deletes old backups, old history, and packs that no backup has needed for a week. Returns the others, unless it is not
+    /// due yet.
     ///
     /// # Errors
     /// Those of the storage, and `InvalidData` for a damaged backup. Nothing that another backup needs is deleted then.
-    pub fn prune(&self, keep: &Keep, writer: &Writer) -> io::Result<usize> {
+    pub fn prune(&self, keep: &Keep, writer: &Writer) -> io::Result<Option<Remaining>> {
         let (names, now) = (self.names()?, now());
         if names.len() > MANY && names.iter().filter(|name| time_of(name) / 3600 == now / 3600).count() > 1 {
-            return Ok(0);
+            return Ok(None);
         }
         self.delete(writer, UNUSED, |backups| {
             let kept = keep.among(backups, now);
             backups.iter().map(|backup| !kept.contains(&(backup.origin.clone(), backup.time))).collect()
         })
+        .map(Some)
     }
 
     /// Like [`prune`](Self::prune), for a volume whose backups all stay.
     ///
     /// # Errors
     /// Those of [`prune`](Self::prune).
-    pub fn prune_history(&self, writer: &Writer) -> io::Result<usize> {
+    pub fn prune_history(&self, writer: &Writer) -> io::Result<Remaining> {
         self.delete(writer, UNUSED, |backups| vec![false; backups.len()])
     }
 
@@ -258,10 +270,11 @@ impl Repository {
     /// Those of [`prune`](Self::prune).
     pub fn remove(&self, writer: &Writer, is_selected: impl Fn(&Backup) -> bool) -> io::Result<usize> {
         self.delete(writer, 0, |backups| backups.iter().map(|backup| is_selected(backup)).collect())
+            .map(|remaining| remaining.deleted)
     }
 
     /// `select` returns for each backup whether to delete it. Packs are deleted when none has needed them for `patience` seconds.
-    fn delete(&self, writer: &Writer, patience: i64, select: impl FnOnce(&[&Backup]) -> Vec<bool>) -> io::Result<usize> {
+    fn delete(&self, writer: &Writer, patience: i64, select: impl FnOnce(&[&Backup]) -> Vec<bool>) -> io::Result<Remaining> {
         let mut lock = Lock::take(&*self.storage, &self.volume, writer)?;
         let backups = self.named()?;
         if let Some((name, _)) = backups.iter().find(|(_, backup)| backup.is_damaged) {
@@ -275,8 +288,9 @@ impl Repository {
         }
         let needed = kept.iter().flat_map(|((_, backup), _)| backup.packs.keys()).collect();
         self.delete_unused(&needed, patience, &mut lock)?;
-        self.trim_history(&Vec::from_iter(kept.iter().map(|((_, backup), _)| backup)), &mut lock)?;
-        Ok(old.len())
+        let backups = Vec::from_iter(kept.iter().map(|((_, backup), _)| backup));
+        let continued = self.trim_history(&backups, &mut lock)?;
+        Ok(Remaining { deleted: old.len(), continued })
     }
 
     fn delete_unused(&self, needed: &BTreeSet<&String>, patience: i64, lock: &mut Lock<'_>) -> io::Result<()> {

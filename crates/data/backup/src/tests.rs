@@ -329,7 +329,7 @@ fn unused_packs_are_deleted_after_a_week() {
     // Retention keeps both backups, because they are young.
     let first = &bed.storage.list("v/backups").expect("listed")[0];
     bed.storage.delete(&format!("v/backups/{first}")).expect("deleted");
-    assert_eq!(repository.prune(&keep, &host).expect("pruned"), 0);
+    assert_eq!(repository.prune(&keep, &host).expect("pruned").map(|rest| rest.deleted), Some(0));
     assert!(before.iter().all(|pack| bed.packs().contains(pack)), "packs are deleted too early");
     let unused = bed.storage.read("v/unused", Part::All).expect("read");
     let mut unused: std::collections::BTreeMap<String, i64> = serde_json::from_slice(&unused).expect("JSON");

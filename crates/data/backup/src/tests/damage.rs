@@ -134,7 +134,8 @@ fn empty_volume_does_not_displace_the_backups_of_another_origin() {
         let verified = writer.finish(sender.files(), Source { time, origin: origin.to_owned(), ..Source::default() });
         VerifiedBackup::publish(vec![verified.expect("finished")]).expect("published");
     }
-    assert_eq!(bed.repository().prune(&"1d".parse().expect("valid"), &writer("host1", "1")).expect("pruned"), 2);
+    let remaining = bed.repository().prune(&"1d".parse().expect("valid"), &writer("host1", "1")).expect("pruned");
+    assert_eq!(remaining.map(|rest| rest.deleted), Some(2));
     assert_eq!(bed.repository().backups().expect("listed").iter().map(|backup| backup.time).collect::<Vec<_>>(), [2, 300_000]);
 }
 

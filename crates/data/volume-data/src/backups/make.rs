@@ -168,13 +168,13 @@ impl Making {
 
     /// Deletes what a new backup has made needless. Returns its history.
     fn prune(&self, repository: &Repository, new: &Backup) -> io::Result<Option<History>> {
-        match &self.keep {
-            Some(keep) => drop(repository.prune(keep, &self.writer)?),
-            None if self.has_history => drop(repository.prune_history(&self.writer)?),
-            None => {}
-        }
-        let Some(mark) = new.mark() else { return Ok(None) };
-        Ok(Some(History { mark, since: repository.history_start(new)? }))
+        let remaining = match &self.keep {
+            Some(keep) => repository.prune(keep, &self.writer)?,
+            None => self.has_history.then(|| repository.prune_history(&self.writer)).transpose()?,
+        };
+        // If nothing was deleted, the start that the leader knows stays.
+        let since = |id| remaining.map_or(Time::default(), |remaining| *remaining.continued.get(&id).unwrap_or(&new.moment()));
+        Ok(new.mark().map(|mark| History { mark, since: since(mark.id) }))
     }
 
     /// Fails if the target has lost what the swarm has written there. Nothing must be written before this check.
