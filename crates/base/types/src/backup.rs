@@ -83,15 +83,11 @@ pub struct BackupItem {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<History>,
     /// Number of backups in a row that the history has needed, and after which it has not lasted.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "crate::underlay::is_default")]
     pub history_attempts: u32,
     /// The target lacks the changes since the time of this failure.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history_failure: Option<BackupFailure>,
-}
-
-fn is_zero(number: &u32) -> bool {
-    *number == 0
 }
 
 /// The result of reading all backups of a volume.

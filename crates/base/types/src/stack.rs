@@ -70,17 +70,12 @@ impl Stack {
     /// There is none, or it has failed.
     pub fn target(&self, stack: &str, target: &str) -> Result<&StackVersion, String> {
         let is_it = |version: &&StackVersion| version.started.0.to_string() == target || version.number.to_string() == target;
-        match self.versions.iter().find(is_it) {
-            None => Err(format!("stack {stack} has no deploy {target:?}; see `stack history {stack}`")),
-            Some(found) if found.has_failed() => {
-                Err(format!("deploy {target} of stack {stack} has failed: choose another one from `stack history {stack}`"))
-            }
-            Some(found) => Ok(found),
-        }
+        let none = || format!("stack {stack} has no deploy {target:?}; see `stack history {stack}`");
+        self.versions.iter().find(is_it).ok_or_else(none)?.unless_failed(stack)
     }
 
     /// Returns the last instant of a [target](Self::target), or without one, the instant before the latest deploy. A deploy that has failed
-    /// counts, because its migration may have run.
+    /// counts, because its migration may have run. Scaling does not, because it has changed no data.
     ///
     /// # Errors
     /// There is no such version, or no later one.
@@ -149,6 +144,16 @@ pub struct StackVersion {
 }
 
 impl StackVersion {
+    /// Returns this version of the stack with this name, if a rollback can return to it.
+    ///
+    /// # Errors
+    /// It has failed.
+    pub fn unless_failed(&self, stack: &str) -> Result<&Self, String> {
+        let failed =
+            || format!("deploy {} of stack {stack} has failed: choose another one from `stack history {stack}`", self.number);
+        if self.has_failed() { Err(failed()) } else { Ok(self) }
+    }
+
     /// True if the deploy was taken back, or is being taken back.
     #[must_use]
     pub fn has_failed(&self) -> bool {

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use skep_types::JournalId;
+use skep_types::host::RESERVE;
 
 use crate::invalid;
 use crate::record::{Head, chain};
@@ -22,8 +23,6 @@ const SEGMENT: u64 = 8 << 20;
 const AHEAD: usize = 256 << 10;
 /// Name of a segment that waits for its next use.
 const SPARE: &str = "spare";
-/// Free bytes that the disk must keep, for the replay and for everything else on the node.
-pub(crate) const RESERVE: u64 = 4 * skep_types::host::MIN_FREE_SPACE;
 
 /// The segment that gets the next frames.
 #[derive(Debug)]

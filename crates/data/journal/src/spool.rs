@@ -10,11 +10,12 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use serde::{Deserialize, Serialize};
+use skep_archive::Directory;
+use skep_types::host::RESERVE;
 use skep_types::volume_history::HistoryMark;
 use skep_types::{JournalId, Time};
 
 use crate::control::HistoryState;
-use crate::log::RESERVE;
 use crate::record::{Change, Draft, Record, chain};
 
 /// Bytes after which a file is closed. Each becomes one object, which is in memory as a whole.
@@ -75,8 +76,7 @@ pub fn waiting(dir: &Path) -> io::Result<Vec<Waiting>> {
 /// True if the spool in a directory may grow: with those beside it, it leaves more space free than it takes.
 #[must_use]
 pub fn has_space(dir: &Path) -> bool {
-    let free =
-        dir.ancestors().find_map(|path| rustix::fs::statvfs(path).ok()).map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize));
+    let free = dir.ancestors().find_map(|path| Directory::of_daemon(path).and_then(|disk| disk.free()).ok()).flatten();
     let spools = dir.parent().into_iter().flat_map(fs::read_dir).flatten().flatten();
     let used: u64 = spools.flat_map(|spool| waiting(&spool.path())).flatten().map(|file| file.size).sum();
     free.is_some_and(|free| free > RESERVE + SEGMENT + used)

@@ -46,15 +46,11 @@ pub(crate) fn has_unrecorded(engine: &Engine, volumes: &[String]) -> bool {
 
 /// Returns the reason why the containers of a volume use it without a mount.
 fn obstacle(engine: &Engine, name: &String) -> Option<PeriodicCause> {
-    let is_used = || !engine.writers(std::slice::from_ref(name)).is_empty();
-    let is_plain = engine.volumes.mounts.state(name).is_none();
-    is_plain.then(|| {
-        engine
-            .volumes
-            .periodic_cause(name)
-            .filter(|cause| cause.is_static() || is_used())
-            .or_else(|| is_used().then_some(PeriodicCause::AwaitsRestart))
-    })?
+    if engine.volumes.mounts.state(name).is_some() {
+        return None;
+    }
+    let is_used = !engine.writers(std::slice::from_ref(name)).is_empty();
+    engine.volumes.unmounted_cause(name, is_used).filter(|cause| is_used || cause.is_static())
 }
 
 /// Sends a request to the server of the mounts. Without one, there are no histories. Blocks.

@@ -47,9 +47,6 @@ const SHORT: u64 = 16 << 20;
 /// Max passes while the containers run. If they write faster than the target, passes never get shorter.
 pub(crate) const MAX_PASSES: u32 = 10;
 
-/// Free space in bytes that the files of other nodes leave on the disk, for the tasks and the state of this host.
-pub(crate) const RESERVE: u64 = 4 * skep_types::host::MIN_FREE_SPACE;
-
 /// Returns the free space of the file system with a directory, in bytes.
 pub type FreeSpace = fn(&Path) -> std::io::Result<u64>;
 

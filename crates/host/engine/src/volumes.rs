@@ -391,6 +391,11 @@ impl VolumeStore {
         self.unmountable(name).or_else(|| self.mounts.obstacle(name))
     }
 
+    /// Returns the reason why a volume without a mount has none. Unless a container `has_used` it so, it gets one with the next.
+    pub fn unmounted_cause(&self, name: &str, has_used: bool) -> Option<PeriodicCause> {
+        self.periodic_cause(name).or(has_used.then_some(PeriodicCause::AwaitsRestart))
+    }
+
     /// Moves a volume away in one step. A new volume of the same name is then empty, even if the daemon is killed before all files are
     /// deleted.
     fn set_aside(&self, name: &str, to: &Path) -> std::io::Result<()> {

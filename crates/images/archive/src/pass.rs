@@ -24,7 +24,7 @@ pub use list::{
 };
 pub use merge::{Merge, is_within};
 pub use receive::{TreeReceiver, create_entry, update_entry};
-pub use scan::{describe_entry, open_path};
+pub use scan::{describe_entry, open_path, split};
 pub use send::{OpenPass, TreeSender};
 pub use written::{DirectWriters, DiskWrites, Extent, GRAIN, Inode, SETTLING, WORDS, Written};
 

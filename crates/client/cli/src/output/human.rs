@@ -68,6 +68,12 @@ pub fn short_id(id: &str) -> &str {
     id.char_indices().nth(12).map_or(id, |(i, _)| &id[..i])
 }
 
+/// Escapes the control characters in a user's text, which a terminal would follow.
+#[must_use]
+pub fn escaped(text: &str) -> String {
+    text.chars().map(|one| if one.is_control() { one.escape_default().to_string() } else { one.into() }).collect()
+}
+
 /// Truncates text to `max` characters; a truncated text ends with `…`.
 #[must_use]
 pub fn ellipsis(text: &str, max: usize) -> String {

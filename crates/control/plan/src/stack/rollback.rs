@@ -87,8 +87,7 @@ fn find<'a>(store: &Store, stack: &str, history: &'a Stack, target: &str) -> Res
         return history.target(stack, target);
     }
     let none = || format!("stack {stack} has no deploy before the current one; see `stack history {stack}`");
-    let found = before_failure(store, versions).filter(has_not_failed).or_else(previous).ok_or_else(none)?;
-    history.target(stack, &found.number.to_string())
+    before_failure(store, versions).filter(has_not_failed).or_else(previous).ok_or_else(none)?.unless_failed(stack)
 }
 
 /// Returns the last version before one that has failed, if the newest versions only took that one back, service by service.

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::io;
 use std::sync::Arc;
 
-use skep_archive::pass::{FileList, Kind};
+use skep_archive::pass::{FileList, Kind, split};
 use skep_types::stored_backup::ListedFile;
 use skep_types::volume_history::HistoryMark;
 use skep_types::{JournalId, Time};
@@ -46,9 +46,12 @@ fn find(names: &Names, path: &[u8]) -> Option<Target> {
 fn numbered(list: &FileList) -> Names {
     let mut names = Names::default();
     for (number, (path, entry)) in (0..).zip(&list.entries) {
-        let (parent, name) =
-            path.iter().rposition(|byte| *byte == b'/').map_or((&[][..], &path[..]), |at| (&path[..at], &path[at + 1..]));
-        let place = if path.is_empty() { Some((FileKey::TOP, TOP)) } else { find(&names, parent).map(|dir| (dir.0, name)) };
+        let (parent, name) = split(path);
+        let place = if path.is_empty() {
+            Some((FileKey::TOP, TOP))
+        } else {
+            find(&names, parent).map(|dir| (dir.0, name.as_encoded_bytes()))
+        };
         let first = if let Kind::Link(first) = &entry.kind { find(&names, first) } else { None };
         if let Some((dir, name)) = place {
             names.set((dir, name.into()), first.or(Some(Target(FileKey(0, 0, number), entry.kind == Kind::Directory))));

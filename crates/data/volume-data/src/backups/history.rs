@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use skep_backup::{Backup, BackupTree, Counters, HistorySegment, Repository, Storage};
+use skep_backup::{Backup, BackupTree, Counters, HistorySegment, Repository, Storage, is_damage};
 use skep_engine_api::{BackupInfo, BackupTarget};
 use skep_journal::{Playback, Preview, Selection};
 use skep_types::Time;
@@ -48,10 +48,6 @@ impl HistoryTarget {
     }
 }
 
-fn is_lost(error: &io::Error) -> bool {
-    matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::NotFound)
-}
-
 /// How far the history of a backup leads.
 #[derive(Debug, Default)]
 pub(super) struct Reach {
@@ -80,7 +76,7 @@ pub(super) fn reaches(repository: &Repository, backups: &[&Backup], check: Optio
             match check.map(|_counters| repository.read_segment(segment)) {
                 // Retention may have deleted it meanwhile.
                 Some(Err(error)) if error.kind() == ErrorKind::NotFound => break,
-                Some(Err(error)) if is_lost(&error) => return Ok(Reach { damage: Some(error.to_string()), ..reach }),
+                Some(Err(error)) if is_damage(&error) => return Ok(Reach { damage: Some(error.to_string()), ..reach }),
                 Some(Err(error)) => return Err(error),
                 Some(Ok(_)) | None => reach.until = Some(segment.time),
             }
@@ -147,7 +143,7 @@ impl Moment {
             match self.repository.read_segment(segment).and_then(|changes| apply(&changes)) {
                 Ok(true) if segment.time < self.time => reached = segment.time,
                 Ok(_) => break,
-                Err(error) if is_lost(&error) => {
+                Err(error) if is_damage(&error) => {
                     let earlier = jiff::Timestamp::from_second(reached.unix_seconds()).unwrap_or_default();
                     let text = format!("its history is unusable after {earlier} ({error}): choose that time with --at");
                     return Err(io::Error::new(ErrorKind::InvalidData, text));

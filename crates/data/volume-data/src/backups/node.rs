@@ -16,13 +16,14 @@ use skep_backup::{DirectoryStorage, MAX_OBJECT, Part, Storage};
 use skep_engine::error::{Code, EngineError, Result};
 use skep_engine::volumes::check_name;
 use skep_engine_api::VolumeLink;
+use skep_types::host::RESERVE;
 use skep_types::sync::lock;
 use skep_types::volume_call::{MAX_PIECE, StorageRequest, VolumeAnswer, VolumeCall, VolumeRequest};
 use skep_types::{MoveId, NodeId};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-use crate::moving::{FreeSpace, RESERVE, blocking};
+use crate::moving::{FreeSpace, blocking};
 
 /// Max backups that this host accepts at the same time. Each may have an object in memory.
 const MAX_BACKUPS: usize = 8;

@@ -10,6 +10,7 @@ use skep_engine::error::{Result, conflict, internal};
 use skep_journal::JournalCopy;
 use skep_task::lease::{FAREWELL, FORMER_LEASE, LEASE, StandbyLease};
 use skep_types::container::TASK_LABEL;
+use skep_types::host::RESERVE;
 use skep_types::moving::{ImageOrder, OrderState};
 use skep_types::standby::{CopyAge, LeaseAnswer, StandbyDuty, StandbyReport, StandbyStep, StepRequest};
 use skep_types::sync::lock;
@@ -19,7 +20,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::copy::{Journals, VolumeCopies};
 use super::{StoredDuty, Surroundings};
-use crate::moving::{ImageFetch, PieceReader, RESERVE, blocking, reason_of};
+use crate::moving::{ImageFetch, PieceReader, blocking, reason_of};
 
 /// Interval at which the image is checked, and fetched again after a failure. Unused images are deleted after a day.
 const IMAGE_CHECK: Duration = Duration::from_secs(60);

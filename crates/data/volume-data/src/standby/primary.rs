@@ -11,7 +11,7 @@ use skep_engine::volumes::MountDuty;
 use skep_engine_api::VolumeLink;
 use skep_task::lease::{FAREWELL, HEARTBEAT, JournalHealth, LEASE, PrimaryLease};
 use skep_types::MoveId;
-use skep_types::journal::{JournalMark, PeriodicCause, SyncRule};
+use skep_types::journal::{JournalMark, SyncRule};
 use skep_types::standby::{LeaseAnswer, StandbyDuty, StandbyReport, StandbyStep};
 use skep_types::sync::lock;
 use skep_types::volume_call::{VolumeAnswer, VolumeCall, VolumeRequest};
@@ -206,11 +206,7 @@ impl Primary {
         let is_unmounted = |name: &&String| state.stored.duty.journal_group.is_some() && !volumes.is_mounted(name);
         let unmounted = Vec::from_iter(self.volumes.iter().filter(is_unmounted));
         state.uncopied.extend(unmounted.iter().filter(|name| self.is_used(name)).map(|name| (*name).clone()));
-        // Any other volume gets its mount with its next container, and loses nothing until then.
-        let periodic = |name: &String| {
-            let cause = volumes.periodic_cause(name).or(state.uncopied.contains(name).then_some(PeriodicCause::AwaitsRestart));
-            Some((name.clone(), cause?))
-        };
+        let periodic = |name: &String| Some((name.clone(), volumes.unmounted_cause(name, state.uncopied.contains(name))?));
         let request = state.lease.request(state.is_enforced, self.now());
         StandbyReport {
             id: self.id,

@@ -5,13 +5,12 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::path::Path;
 
-use rustix::fs::{AtFlags, FileType, OFlags, renameat, statat, syncfs, unlinkat, utimensat};
+use rustix::fs::{AtFlags, FileType, OFlags, renameat, statat, unlinkat, utimensat};
 use rustix::io::Errno;
 
-use super::list::{Entry, FileList, Kind, block_size};
+use super::list::{Entry, FileList, Kind};
 use super::receive::{create_entry, times, update_entry};
-use super::scan::{named, open_path, split};
-use super::send::TreeSender;
+use super::scan::{named, open_path, scan, split};
 use crate::directory::{Directory, open_to_write};
 use crate::root::reopen;
 
@@ -40,7 +39,7 @@ impl Merge {
     /// # Errors
     /// A file cannot be read.
     pub fn new(from: &Path, wanted: &[Vec<u8>], into: Directory) -> io::Result<Self> {
-        let list = TreeSender::new(block_size(crate::size(from)?)).pass(from, &mut io::sink())?.files().clone();
+        let list = scan(Directory::of_daemon(from)?.into_fd(), 0, &|_, _| None)?;
         let is_needed =
             |path: &&Vec<u8>| !path.is_empty() && wanted.iter().any(|top| is_within(path, top) || is_within(top, path));
         let paths = list.entries.keys().filter(is_needed).cloned().collect();
@@ -84,7 +83,7 @@ impl Merge {
     pub fn apply(&self) -> io::Result<u64> {
         let size =
             self.paths.iter().map(|path| self.copy(path).map_err(|error| named(path, &error))).sum::<io::Result<u64>>()?;
-        syncfs(reopen(self.into.fd())?)?;
+        self.into.flush()?;
         // On the mount of a volume, this also waits for its standby.
         self.into.sync().map(|()| size)
     }

@@ -96,7 +96,8 @@ pub(super) fn too_many() -> io::Error {
 }
 
 /// Splits a path into its directory and its name.
-pub(super) fn split(path: &[u8]) -> (&[u8], &OsStr) {
+#[must_use]
+pub fn split(path: &[u8]) -> (&[u8], &OsStr) {
     match path.iter().rposition(|byte| *byte == b'/') {
         Some(at) => (&path[..at], os(&path[at + 1..])),
         None => (b"", os(path)),

@@ -11,6 +11,7 @@ use super::request::{Lookups, fixed_text};
 use super::{host_port, source};
 use crate::app::{App, Failure};
 use crate::grammar::Matches;
+use crate::output::human::{ellipsis, escaped};
 use crate::output::{print, warn};
 
 /// Maximum length of a value; longer ones are truncated.
@@ -101,11 +102,7 @@ fn differences(stack: &Stack, Lookups { current, images, .. }: &Lookups) -> Resu
 }
 
 fn line(change: &SpecDifference) -> String {
-    let cut = |text: &str| {
-        let text: String =
-            text.chars().flat_map(|c| if c.is_control() { c.escape_default().collect() } else { vec![c] }).collect();
-        crate::output::human::ellipsis(&text, MAX_VALUE)
-    };
+    let cut = |text: &str| ellipsis(&escaped(text), MAX_VALUE);
     let path = &change.path;
     match (&change.old, &change.new) {
         (Some(old), Some(new)) => format!("    {path}: {} -> {}\n", cut(old), cut(new)),

@@ -26,8 +26,7 @@ async fn require_manager(app: &App) -> Result<(), Failure> {
 
 fn row(file: &BackupFile) -> Value {
     // Any user of the application may have chosen the name.
-    let name: String =
-        file.name.chars().map(|one| if one.is_control() { one.escape_default().to_string() } else { one.into() }).collect();
+    let name = crate::output::human::escaped(&file.name);
     let (name, size) = if file.is_directory { (name + "/", "-".to_owned()) } else { (name, unsigned_size(file.size)) };
     json!({"Name": name, "Size": size, "Modified": local_time(&file.modified)})
 }
