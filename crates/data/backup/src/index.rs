@@ -18,6 +18,8 @@ const MAX_INDEX: usize = 2 * MAX_BLOCKS as usize;
 const CACHE: usize = 128 << 20;
 /// Max number of segments that are read at once: a pack of 16 MiB.
 const MAX_AHEAD: usize = 64;
+/// Max number of segments between two that are needed, for which one request is faster than two.
+const NEAR: u32 = 8;
 
 /// A pack with its segments.
 struct Pack {
@@ -156,11 +158,13 @@ impl BlockIndex {
         Ok(self.cache.get(&place).and_then(|blocks| blocks.get(hash)))
     }
 
-    /// Reads a segment, which then is cached or bad. If the previous one was read before, reads more of the pack at once.
+    /// Reads a segment, which then is cached or bad. If one shortly before it was the last, reads more of the pack at once.
     fn load(&mut self, place: Place) -> io::Result<()> {
         let pack = &self.packs[place.0 as usize];
         let object = self.repository.pack(&pack.name);
-        let ahead = if self.next.0 == place { (self.next.1 * 2).clamp(1, MAX_AHEAD) } else { 1 };
+        let ((last, next), (number_of_pack, first)) = (self.next.0, place);
+        let gap = if number_of_pack == last { first.checked_sub(next) } else { (number_of_pack == last + 1).then_some(first) };
+        let ahead = if gap.is_some_and(|gap| gap <= NEAR) { (self.next.1 * 2).clamp(1, MAX_AHEAD) } else { 1 };
         let segments: Vec<Segment> = pack.segments.iter().skip(place.1 as usize).take(ahead).copied().collect();
         let length = segments.iter().map(|segment| u64::from(segment.length)).sum();
         let bytes = match self.repository.storage.read(&object, Part::Range { start: segments[0].start, length }) {

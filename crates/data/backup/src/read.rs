@@ -7,7 +7,9 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc;
 
 use rustix::process::{getegid, geteuid};
-use skep_archive::pass::{BlockHash, Entry, FileList, Frame, HOLE, Kind, MAX_BLOCKS, MAX_FILES, NOTHING, TreeReceiver};
+use skep_archive::pass::{
+    BlockHash, Entry, FileList, Frame, HOLE, Kind, MAX_BLOCKS, MAX_FILES, NOTHING, SimilarTree, TreeReceiver,
+};
 
 use crate::blocks::{self, HASHES, Item};
 use crate::index::BlockIndex;
@@ -121,6 +123,8 @@ pub struct BackupTree {
     index: BlockIndex,
     list: FileList,
     losses: Losses,
+    /// Blocks that these files have are not downloaded.
+    pub similar: Option<SimilarTree>,
 }
 
 impl std::fmt::Debug for BackupTree {
@@ -136,7 +140,7 @@ impl Repository {
     /// Those of the storage, and a malformed list.
     pub fn tree(&self, backup: &Backup) -> io::Result<BackupTree> {
         let mut index = BlockIndex::open(self, backup)?;
-        file_list(&mut index, backup).map(|(list, losses)| BackupTree { index, list, losses })
+        file_list(&mut index, backup).map(|(list, losses)| BackupTree { index, list, losses, similar: None })
     }
 }
 
@@ -145,6 +149,10 @@ impl BackupTree {
     #[must_use]
     pub fn files(&self) -> &FileList {
         &self.list
+    }
+
+    pub(crate) fn into_files(self) -> FileList {
+        self.list
     }
 
     /// Returns the files that the list has lost.
@@ -175,9 +183,9 @@ impl BackupTree {
     /// # Errors
     /// Those of the storage and the receiver, and a cancellation. The files are incomplete then.
     pub fn restore(self, files: &mut TreeReceiver, counters: &Counters) -> io::Result<Losses> {
-        let Self { index, list, losses } = self;
+        let Self { index, list, losses, similar } = self;
         let mut batch = vec![Frame::Begin { base: NOTHING, block: list.block }].into_iter();
-        let mut stream = RestoreStream { index, list, losses, counters, path: None, next: 0, has_ended: false };
+        let mut stream = RestoreStream { index, similar, list, losses, counters, path: None, next: 0, has_ended: false };
         // One thread downloads and unpacks, while the other one writes.
         let (sender, batches) = mpsc::sync_channel(AHEAD);
         let next = move || loop {
@@ -199,6 +207,7 @@ impl BackupTree {
 /// The frames that create the files of a backup.
 struct RestoreStream<'a> {
     index: BlockIndex,
+    similar: Option<SimilarTree>,
     /// The files. Lost ones are removed, so that the receiver can compare the digest of the others.
     list: FileList,
     losses: Losses,
@@ -214,15 +223,21 @@ impl RestoreStream<'_> {
     /// Returns the next block of the latest file, or its removal if the block is lost.
     fn content(&mut self) -> io::Result<Option<Frame>> {
         let Some(path) = &self.path else { return Ok(None) };
-        let Some(Entry { kind: Kind::File { blocks, .. }, .. }) = self.list.entries.get(path) else { return Ok(None) };
+        let Some(Entry { kind: Kind::File { blocks, size }, .. }) = self.list.entries.get(path) else { return Ok(None) };
         // A new file consists of holes.
         let Some((number, hash)) = blocks.iter().enumerate().skip(self.next).find(|(_, hash)| **hash != HOLE) else {
             return Ok(None);
         };
         self.next = number + 1;
-        if let Some(bytes) = self.index.get(hash)? {
+        let start = number as u64 * self.list.block;
+        let bytes =
+            match self.similar.as_mut().and_then(|files| files.block(path, start, self.list.block.min(size - start), hash)) {
+                None => self.index.get(hash)?.map(<[u8]>::to_vec),
+                found => found,
+            };
+        if let Some(bytes) = bytes {
             self.counters.read.fetch_add(bytes.len() as u64, Ordering::Relaxed);
-            return Ok(Some(Frame::Data { index: number as u64, bytes: bytes.to_vec() }));
+            return Ok(Some(Frame::Data { index: number as u64, bytes }));
         }
         self.list.entries.remove(path);
         self.losses.add(path);

@@ -3,6 +3,7 @@
 mod damage;
 mod faults;
 mod released;
+mod shortcuts;
 
 use std::fs;
 use std::os::unix::fs::{FileExt, symlink};

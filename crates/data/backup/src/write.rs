@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use skep_archive::Access;
-use skep_archive::pass::{BlockHash, FileList, Frame, FrameOutput, HOLE, Kind, block_size, hash};
+use skep_archive::pass::{BlockHash, FileList, Frame, FrameOutput, HOLE, Kind, Stamps, TreeSender, block_size, hash};
 use skep_types::Time;
 use skep_types::volume_history::HistoryMark;
 
@@ -132,7 +132,8 @@ impl<'a> BackupWriter<'a> {
     ) -> io::Result<Self> {
         let mut lock = Lock::take(&**storage, volume, writer)?;
         let repository = Repository::create(storage, volume, key)?;
-        for path in ["", "/packs", "/backups", "/damaged"] {
+        // Segments are written without the lock. One that is lost here fails, and stays in its spool for the next round.
+        for path in ["", "/packs", "/backups", "/damaged", "/history"] {
             storage.clean(&format!("{volume}{path}"))?;
         }
         let known = Known::find(&repository, || counters.continues().and_then(|()| lock.renew()))?;
@@ -156,6 +157,23 @@ impl<'a> BackupWriter<'a> {
     pub fn block_size(&self, bytes: u64) -> u64 {
         let previous = self.known.previous.as_ref().map(|backup| backup.block);
         previous.filter(|block| *block > 0 && bytes / block <= MAX_TREE).unwrap_or_else(|| block_size(bytes))
+    }
+
+    /// Returns the sender for a tree with files of this size. With the `stamps` of the previous backup, it reads only changed files.
+    ///
+    /// # Errors
+    /// Those of the storage.
+    pub fn sender(&self, bytes: u64, stamps: Option<&Stamps>) -> io::Result<TreeSender> {
+        let new = TreeSender::new(self.block_size(bytes));
+        let fits = |(backup, stamps): &(&Backup, &Stamps)| {
+            backup.block == new.files().block && stamps.digest().is_some_and(|digest| hex::encode(digest) == backup.digest)
+        };
+        let Some((previous, stamps)) = self.known.previous.as_ref().zip(stamps).filter(fits) else { return Ok(new) };
+        let list = match self.repository.tree(previous) {
+            Err(error) if crate::is_damage(&error) => return Ok(new),
+            tree => tree?.into_files(),
+        };
+        Ok(TreeSender::remembering(list, stamps, |hash| self.known.blocks.contains_key(hash)).unwrap_or(new))
     }
 
     /// Returns the packs of earlier backups that have turned out to be damaged or missing. This backup does not need them.
@@ -243,7 +261,10 @@ impl<'a> BackupWriter<'a> {
     }
 
     fn add(&mut self, bytes: &[u8]) -> io::Result<BlockHash> {
-        let hash = hash(bytes);
+        self.add_hashed(hash(bytes), bytes)
+    }
+
+    fn add_hashed(&mut self, hash: BlockHash, bytes: &[u8]) -> io::Result<BlockHash> {
         if hash == HOLE || self.known.blocks.contains_key(&hash) {
             return Ok(hash);
         }
@@ -397,15 +418,18 @@ impl VerifiedBackup<'_> {
 
 impl FrameOutput for BackupWriter<'_> {
     fn put(&mut self, frame: Frame) -> io::Result<()> {
-        let bytes = match frame {
-            Frame::Data { bytes, .. } => bytes,
+        match frame {
+            Frame::Data { index, bytes } => self.put_block(index, hash(&bytes), &bytes),
             // The next pass may freeze containers, which must not wait for the target.
-            Frame::End(_) if self.held.is_none() => return self.complete_all(),
+            Frame::End(_) if self.held.is_none() => self.complete_all(),
             // The file list of the last pass has everything else.
-            _ => return Ok(()),
-        };
+            _ => Ok(()),
+        }
+    }
+
+    fn put_block(&mut self, _index: u64, hash: BlockHash, bytes: &[u8]) -> io::Result<()> {
         self.counters.read.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         self.continues()?;
-        self.add(&bytes).map(drop)
+        self.add_hashed(hash, bytes).map(drop)
     }
 }

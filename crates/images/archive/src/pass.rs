@@ -15,6 +15,7 @@ mod merge;
 mod receive;
 mod scan;
 mod send;
+mod similar;
 mod survey;
 mod written;
 
@@ -26,6 +27,8 @@ pub use merge::{Merge, is_within};
 pub use receive::{TreeReceiver, create_entry, update_entry};
 pub use scan::{describe_entry, open_path, split};
 pub use send::{OpenPass, TreeSender};
+pub use similar::SimilarTree;
+pub use survey::Stamps;
 pub use written::{DirectWriters, DiskWrites, Extent, GRAIN, Inode, SETTLING, WORDS, Written};
 
 #[cfg(test)]

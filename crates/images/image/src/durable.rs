@@ -6,7 +6,7 @@
 //! An image that is incomplete is removed.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -44,7 +44,7 @@ impl Unsynced {
 /// Returns an ID that changes whenever the host starts.
 pub(crate) fn boot() -> String {
     // Without /proc, content is never checked, as in Docker.
-    fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned()
+    skep_types::clock::boot_id().unwrap_or_default()
 }
 
 /// Writes all data of a file system to disk.

@@ -14,7 +14,9 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use skep_archive::pass::Stamps;
 use skep_archive::remove_tree;
+use skep_types::clock::boot_id;
 use skep_types::stamp::Stamp;
 use skep_types::{MoveId, OriginId, Time};
 
@@ -33,6 +35,8 @@ pub(super) const KEPT: &str = ".kept";
 pub(super) const MOVED: &str = "moved";
 /// Name of the file with the stamp of replaced files.
 pub(super) const STAMP: &str = "stamp";
+/// Name of the file with the state of a volume's files at its last backup.
+const STAMPS: &str = "backed-up";
 /// Name of the file that marks replaced files which only a user deletes.
 pub(super) const LASTING: &str = "lasting";
 /// Time in seconds for which replaced files are kept.
@@ -68,6 +72,19 @@ impl VolumeStore {
     /// Returns the directory in which the changes of volumes wait for the targets of their backups, each under its name.
     pub fn spools(&self) -> PathBuf {
         self.root.join(".history")
+    }
+
+    /// Returns the state of a volume's files at its last backup, unless the host has booted since.
+    pub fn stamps(&self, name: &str) -> Option<Stamps> {
+        let bytes = fs::read(self.root.join(name).join(STAMPS)).ok()?;
+        Some(Stamps(bytes.strip_prefix(boot_id()?.as_bytes())?.to_vec()))
+    }
+
+    /// Stores that state. If this fails, or there is no such volume, the next backup reads all files.
+    pub fn keep_stamps(&self, name: &str, stamps: &Stamps) {
+        let (Some(boot), Ok(new)) = (boot_id(), self.scratch_path()) else { return };
+        let stored = fs::write(&new, [boot.as_bytes(), &stamps.0].concat());
+        let _ = stored.and_then(|()| fs::rename(&new, self.root.join(name).join(STAMPS))).or_else(|_| fs::remove_file(&new));
     }
 
     /// Returns the directory of a standby.

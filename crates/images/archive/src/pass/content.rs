@@ -2,7 +2,9 @@
 
 use std::fs::File;
 use std::io;
+use std::num::NonZero;
 use std::os::unix::fs::FileExt;
+use std::sync::LazyLock;
 
 use rustix::fs::{SeekFrom, seek};
 use rustix::io::Errno;
@@ -10,6 +12,43 @@ use rustix::io::Errno;
 use super::frame::{Frame, FrameOutput};
 use super::list::{BlockHash, HOLE, count, hash};
 use super::scan::named;
+
+/// Max bytes that are read at once.
+const BATCH: u64 = 4 << 20;
+/// Min bytes for each thread, so that starting it costs less than it saves.
+const PER_THREAD: usize = 1 << 20;
+
+/// Consecutive blocks that were read.
+#[derive(Default)]
+struct Batch {
+    first: u64,
+    bytes: Vec<u8>,
+    hashes: Vec<BlockHash>,
+}
+
+impl Batch {
+    fn get(&self, index: u64, block: u64) -> Option<(BlockHash, &[u8])> {
+        let at = usize::try_from(index.checked_sub(self.first)?).ok()?;
+        Some((*self.hashes.get(at)?, self.bytes.chunks(usize::try_from(block).ok()?).nth(at)?))
+    }
+}
+
+/// Reads some blocks and their hashes.
+fn read_part(file: &File, start: u64, block: usize, (bytes, hashes): (&mut [u8], &mut [BlockHash])) -> io::Result<()> {
+    let mut filled = 0;
+    while filled < bytes.len() {
+        match file.read_at(&mut bytes[filled..], start + filled as u64) {
+            Ok(0) => break,
+            Ok(length) => filled += length,
+            Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
+            Err(e) => return Err(e),
+        }
+    }
+    // The file has become shorter meanwhile.
+    bytes[filled..].fill(0);
+    hashes.iter_mut().zip(bytes.chunks(block)).for_each(|(out, bytes)| *out = hash(bytes));
+    Ok(())
+}
 
 /// The content of an open file.
 pub(super) struct Content<'a> {
@@ -34,7 +73,7 @@ impl Content<'_> {
     ) -> io::Result<Vec<BlockHash>> {
         let count = count(self.size, block).map_err(|e| named(path, &e))?;
         let mut blocks = Vec::with_capacity(count);
-        let mut buffer = vec![0; usize::try_from(block).unwrap_or(usize::MAX)];
+        let mut batch = Batch::default();
         for index in 0..count as u64 {
             if let Some(old) = old.get(blocks.len()).filter(|_| (self.is_unchanged)(index * block, block)) {
                 blocks.push(*old);
@@ -45,27 +84,29 @@ impl Content<'_> {
                 blocks.extend(old.iter().copied().chain(std::iter::repeat(HOLE)).skip(blocks.len()).take(count - blocks.len()));
                 break;
             }
-            let start = index * block;
-            let length = usize::try_from(block.min(self.size - start)).unwrap_or(buffer.len());
-            let bytes = &mut buffer[..length];
-            let new = match self.read(start, bytes).map_err(|e| named(path, &e))? {
-                true => hash(bytes),
-                false => HOLE,
-            };
+            if batch.get(index, block).is_none() {
+                self.read(index, block, old.len() as u64, &mut batch).map_err(|e| named(path, &e))?;
+            }
+            let (new, bytes) = batch.get(index, block).unwrap_or((HOLE, &[]));
             match old.get(blocks.len()) {
                 Some(old) if *old == new => {}
                 None if new == HOLE => {}
                 Some(_) if new == HOLE => out.put(Frame::Hole { index })?,
-                _ => out.put(Frame::Data { index, bytes: bytes.to_vec() })?,
+                _ => out.put_block(index, new, bytes)?,
             }
             blocks.push(new);
         }
         Ok(blocks)
     }
 
-    /// Reads a block. Returns false for a hole.
-    fn read(&mut self, start: u64, bytes: &mut [u8]) -> io::Result<bool> {
-        if start >= self.data.1 {
+    /// Reads a block unless it is a hole, and those after it that must be read, too. The last pass had `known` blocks.
+    fn read(&mut self, index: u64, block: u64, known: u64, batch: &mut Batch) -> io::Result<()> {
+        static CORES: LazyLock<usize> = LazyLock::new(|| std::thread::available_parallelism().map_or(1, NonZero::get));
+        let start = index * block;
+        if self.size <= block {
+            // Asking for holes would cost more than reading it.
+            self.data = (0, self.size);
+        } else if start >= self.data.1 {
             let from = match seek(self.file, SeekFrom::Data(start)) {
                 Ok(from) => from,
                 // A hole up to the end.
@@ -76,20 +117,25 @@ impl Content<'_> {
             let end = seek(self.file, SeekFrom::Hole(from)).unwrap_or(self.size);
             self.data = (from, end.max(start + 1));
         }
-        if start + bytes.len() as u64 <= self.data.0 {
-            return Ok(false);
+        if self.size.min(start + block) <= self.data.0 {
+            return Ok(());
         }
-        let mut filled = 0;
-        while filled < bytes.len() {
-            match self.file.read_at(&mut bytes[filled..], start + filled as u64) {
-                Ok(0) => break,
-                Ok(length) => filled += length,
-                Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-                Err(e) => return Err(e),
-            }
-        }
-        // The file has become shorter meanwhile.
-        bytes[filled..].fill(0);
-        Ok(true)
+        let is_needed = |next: &u64| *next >= known || !(self.is_unchanged)(next * block, block);
+        let further = (index + 1..self.data.1.min(start + BATCH).div_ceil(block)).take_while(is_needed).count();
+        let [block, length] = [block, (self.size - start).min((further as u64 + 1) * block)]
+            .map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
+        batch.first = index;
+        batch.bytes.resize(length, 0);
+        batch.hashes.resize(length.div_ceil(block), HOLE);
+        let each = batch.hashes.len().div_ceil(*CORES).max(PER_THREAD.div_ceil(block));
+        let parts = batch.bytes.chunks_mut(each * block).zip(batch.hashes.chunks_mut(each));
+        let (file, mut parts) = (self.file, (start..).step_by(each * block).zip(parts));
+        std::thread::scope(|scope| {
+            let own = parts.next();
+            let spawn = |(at, part)| std::thread::Builder::new().spawn_scoped(scope, move || read_part(file, at, block, part));
+            let others = parts.map(spawn).collect::<io::Result<Vec<_>>>()?;
+            own.map_or(Ok(()), |(at, part)| read_part(file, at, block, part))?;
+            others.into_iter().try_for_each(|other| other.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+        })
     }
 }

@@ -210,6 +210,14 @@ pub trait FrameOutput {
     /// # Errors
     /// The connection is lost, or the part cannot be stored. The pass then ends with this error.
     fn put(&mut self, frame: Frame) -> io::Result<()>;
+
+    /// Accepts a [`Frame::Data`], with the hash of its bytes.
+    ///
+    /// # Errors
+    /// Those of [`put`](Self::put).
+    fn put_block(&mut self, index: u64, _hash: super::BlockHash, bytes: &[u8]) -> io::Result<()> {
+        self.put(Frame::Data { index, bytes: bytes.to_vec() })
+    }
 }
 
 impl<W: Write> FrameOutput for W {

@@ -4,13 +4,15 @@ use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Read};
+use std::num::NonZero;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
 use rustix::fs::{
-    AtFlags, FallocateFlags, FileType, Gid, Mode, OFlags, RawMode, Stat, Timespec, Timestamps, Uid, XattrFlags, fallocate,
-    fchmod, fchown, fremovexattr, fsetxattr, futimens, linkat, mkdirat, mknodat, removexattr, symlinkat, syncfs, utimensat,
+    Advice, AtFlags, FallocateFlags, FileType, Gid, Mode, OFlags, RawMode, Stat, Timespec, Timestamps, Uid, XattrFlags,
+    fadvise, fallocate, fchmod, fchown, fremovexattr, fsetxattr, futimens, linkat, mkdirat, mknodat, removexattr, symlinkat,
+    syncfs, utimensat,
 };
 use rustix::io::Errno;
 
@@ -22,6 +24,9 @@ use crate::directory::{Directory, create_file, move_of_daemon, open_to_write, op
 use crate::remove::remove_tree;
 use crate::root::{os, reopen};
 use crate::unpack::clear;
+
+/// Bytes of a large file that go to the disk while the next ones arrive.
+const WRITTEN_AHEAD: u64 = 16 << 20;
 
 /// Receives the files of a tree into a directory of its own.
 #[derive(Debug)]
@@ -370,6 +375,10 @@ impl ReceivedPass<'_> {
             .checked_sub(length)
             .ok_or_else(|| io::Error::new(io::ErrorKind::QuotaExceeded, "it is larger than its node announced"))?;
         file.write_all_at(bytes, start).map_err(fail)?;
+        if (start + length).is_multiple_of(WRITTEN_AHEAD) {
+            // This makes the disk begin, so that the sync at the end has less to wait for. Without it, nothing is lost.
+            let _ = fadvise(&*file, start + length - WRITTEN_AHEAD, NonZero::new(WRITTEN_AHEAD), Advice::DontNeed);
+        }
         blocks[at] = hash(bytes);
         Ok(())
     }

@@ -14,9 +14,9 @@ use rustix::io::Errno;
 
 use super::content::Content;
 use super::frame::{Frame, FrameOutput, NOTHING};
-use super::list::{Digest, Entry, FileList, Kind, MAX_BLOCKS, is_changed};
+use super::list::{BlockHash, Digest, Entry, FileList, HOLE, Kind, MAX_BLOCKS, is_changed};
 use super::scan::{describe, named, open_path, split};
-use super::survey::{Changes, Sent, Source, TMPFS, survey};
+use super::survey::{Changes, Sent, Source, Stamps, TMPFS, survey};
 use super::written::{DirectWriters, DiskWrites, Inode, Layout, WriteLog, Written, position};
 use crate::directory::Directory;
 use crate::pack::is;
@@ -26,6 +26,9 @@ use crate::root::reopen;
 const SLOWEST_WRITE: Duration = Duration::from_secs(600);
 /// Min size of a file in bytes whose position on the disk is remembered. Reading a smaller one takes hardly longer.
 const LARGE: u64 = 256 << 10;
+/// A large file that has changed within this time is read in the first pass, whatever its stamp. Without its position, the next change
+/// would cost all of it, perhaps while containers are frozen.
+const SETTLED: Duration = Duration::from_hours(24);
 /// Each pass reads one of this many megabytes of changed files although no write was reported there. This corrects a copy within a
 /// day if the kernel has missed a write.
 const CHECKED: u64 = 4096;
@@ -88,6 +91,31 @@ impl TreeSender {
     pub fn resume(list: FileList) -> Self {
         let sources = vec![Source::default(); list.entries.len()];
         Self { digest: list.digest(), list, sources, watch: None, writers: None }
+    }
+
+    /// Like [`resume`](Self::resume), but files that still have their stamps are not read. Those with a block that the receiver lacks are
+    /// sent whole. `None` if the stamps are those of another list.
+    #[must_use]
+    pub fn remembering(mut list: FileList, stamps: &Stamps, has: impl Fn(&BlockHash) -> bool) -> Option<Self> {
+        let (digest, mut sources) = (list.digest(), stamps.sources());
+        if stamps.digest() != Some(&digest) || sources.len() != list.entries.len() {
+            return None;
+        }
+        let settled = SystemTime::now() - SETTLED;
+        for (entry, source) in list.entries.values_mut().zip(&mut sources) {
+            let Kind::File { size, blocks } = &mut entry.kind else { continue };
+            if !blocks.iter().all(|hash| *hash == HOLE || has(hash)) {
+                (*blocks, source.stamp) = (Vec::new(), None);
+            }
+            source.stamp.take_if(|stamp| *size >= LARGE && !stamp.is_before(settled));
+        }
+        Some(Self { list, digest, sources, watch: None, writers: None })
+    }
+
+    /// Returns what [`remembering`](Self::remembering) needs besides the files.
+    #[must_use]
+    pub fn stamps(&self) -> Stamps {
+        Stamps::of(self.digest, &self.sources)
     }
 
     /// Lets the passes after the next one read only the parts of changed files that were written.

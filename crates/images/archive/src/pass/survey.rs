@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use rustix::fs::{AtFlags, FileType, OFlags, Stat, fstat, fstatfs, statat};
 use rustix::io::Errno;
 
-use super::list::{Entry, FileList, Kind, MAX_FILES};
+use super::list::{Digest, Entry, FileList, Kind, MAX_FILES};
 use super::scan::{describe, named, open_path, split, too_many};
 use super::written::{Inode, Layout, Written};
 use crate::directory::Directory;
@@ -81,6 +81,40 @@ impl Source {
     /// Returns the state of a path that was not sent.
     pub(super) fn unread(&self) -> Self {
         Self { stamp: None, layout: None, ..*self }
+    }
+}
+
+/// The state of the files of a list when they were read: its digest, and the numbers of each path. Only valid until the host boots again,
+/// because a crash can keep a change and lose its time.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Stamps(pub Vec<u8>);
+
+impl Stamps {
+    /// Bytes of each path.
+    const EACH: usize = 5 * size_of::<u64>();
+
+    pub(super) fn of(digest: Digest, sources: &[Source]) -> Self {
+        let numbers = sources.iter().flat_map(|Source { inode, is_linked, stamp, .. }| {
+            let Stamp { size, changed } = stamp.unwrap_or(Stamp { size: -1, changed: 0 });
+            [inode.0, inode.1, u64::from(*is_linked), size.cast_unsigned(), changed.cast_unsigned()]
+        });
+        Self(digest.into_iter().chain(numbers.flat_map(u64::to_le_bytes)).collect())
+    }
+
+    /// Returns the digest of their list.
+    #[must_use]
+    pub fn digest(&self) -> Option<&Digest> {
+        self.0.first_chunk()
+    }
+
+    pub(super) fn sources(&self) -> Vec<Source> {
+        let source = |bytes: &[u8; Self::EACH]| {
+            let [device, inode, links, size, changed] = std::array::from_fn(|at| u64::from_le_bytes(bytes.as_chunks().0[at]));
+            let stamp =
+                Some(Stamp { size: size.cast_signed(), changed: changed.cast_signed() }).filter(|stamp| stamp.size >= 0);
+            Source { inode: (device, inode), is_linked: links > 0, stamp, layout: None }
+        };
+        self.0.get(size_of::<Digest>()..).unwrap_or_default().as_chunks().0.iter().map(source).collect()
     }
 }
 
