@@ -12,12 +12,13 @@ use crate::image::ImagePin;
 use crate::site::{Issuer, Site};
 use crate::spec::{Labels, ServiceSpec};
 use crate::stack::{StackNetwork, StoredStack};
+use crate::stack_key::StackKey;
 use crate::stored_backup::StoredBackup;
 use crate::{IpNet, NodeId, OriginId, Secret, Time};
 
 /// Name of the backups with a [`SwarmBackup`].
 pub const STACKS: &str = "skep.swarm";
-/// Name of the backups with the images that no registry has.
+/// Name of the backups with the images.
 pub const IMAGES: &str = "skep.images";
 /// Format of a [`SwarmBackup`].
 pub const FORMAT: u32 = 1;
@@ -57,6 +58,9 @@ pub struct SwarmBackup {
     /// The time zone of the backups, unless it is UTC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
+    /// The public keys of pipelines.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub keys: Vec<StackKey>,
 }
 
 /// A node of the swarm that has made a backup.
@@ -211,6 +215,9 @@ pub enum RecoveredObject {
         /// The time zone of its backups.
         #[serde(default)]
         zone: Option<String>,
+        /// The public keys of its pipelines.
+        #[serde(default)]
+        keys: Vec<StackKey>,
         /// Names of all its stacks.
         stacks: Vec<String>,
     },
@@ -284,11 +291,11 @@ pub struct RecoveredVolume {
     pub backup: Option<StoredBackup>,
 }
 
-/// An image that no registry has.
+/// An image of a stack.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SavedImage {
-    /// The image.
-    pub pin: ImagePin,
+    /// The image. `None` for one from a registry, whose name has its digest.
+    pub pin: Option<ImagePin>,
     /// A service's name for it.
     pub name: String,
     /// A service has it at present. Others belong to earlier versions, and a user may have removed them.

@@ -177,6 +177,15 @@ impl ClaimedFiles {
 }
 
 impl OriginId {
+    /// The bits of a swarm's origin that count the swarms before it. Times cannot give that order: a replaced swarm may get power again.
+    pub const SUCCESSION: u128 = 0xffff << 48;
+
+    /// True if the swarm with this origin has replaced another one, directly or not.
+    #[must_use]
+    pub fn succeeds(self, other: Self) -> bool {
+        self.is_related(other) && self.0 & Self::SUCCESSION > other.0 & Self::SUCCESSION
+    }
+
     /// Returns the origin for restored files that do not continue those in use. Their backups then displace none of this origin, which
     /// may belong to another swarm. The upper half stays, and shows that they have not started empty.
     #[must_use]

@@ -50,6 +50,15 @@ pub fn is_trial(store: &Store) -> bool {
     store.cluster().is_some_and(|cluster| cluster.is_trial())
 }
 
+/// True while stacks of another swarm are coming back.
+#[must_use]
+pub fn is_recovering(store: &Store) -> bool {
+    store
+        .cluster()
+        .and_then(|cluster| cluster.recovery.as_ref())
+        .is_some_and(|state| state.rehearses.or(state.unfinished).is_some())
+}
+
 /// Returns the target of a swarm's backups.
 #[must_use]
 pub fn target(store: &Store) -> Option<Target<'_>> {
@@ -78,15 +87,12 @@ pub fn has_stacks(store: &Store) -> bool {
 /// Returns the origin of the backups that a swarm makes of its stacks.
 #[must_use]
 pub fn origin(store: &Store) -> OriginId {
-    state(store).origin.or(store.cluster().map(|cluster| OriginId(cluster.id.0 & !SUCCESSION))).unwrap_or_default()
+    state(store).origin.or(store.cluster().map(|cluster| OriginId(cluster.id.0 & !OriginId::SUCCESSION))).unwrap_or_default()
 }
-
-/// The bits of a swarm's origin that count the swarms before it. Times cannot give that order: a replaced swarm may get power again.
-const SUCCESSION: u128 = 0xffff << 48;
 
 /// Returns the origin for a swarm that replaces another one.
 fn successor(replaced: OriginId, own: ClusterId) -> OriginId {
-    let number = ((replaced.0 & SUCCESSION) + (1 << 48)).min(SUCCESSION);
+    let number = ((replaced.0 & OriginId::SUCCESSION) + (1 << 48)).min(OriginId::SUCCESSION);
     OriginId(replaced.0 >> 64 << 64 | number | own.0 & ((1 << 48) - 1))
 }
 
@@ -110,9 +116,8 @@ pub fn choose<'a>(store: &Store, backups: &'a [BackupInfo], until: Option<Time>)
     }
     let last = candidates().rfind(|backup| newest.contains_key(&backup.origin)).ok_or_else(Vec::new)?;
     let since = candidates().find(|backup| backup.origin == last.origin).map_or(last.time, |first| first.time);
-    let is_replaced = |other: &BackupInfo| {
-        other.origin.is_related(last.origin) && other.origin.0 & SUCCESSION <= last.origin.0 & SUCCESSION && other.time <= since
-    };
+    let is_replaced =
+        |other: &BackupInfo| other.origin.is_related(last.origin) && !other.origin.succeeds(last.origin) && other.time <= since;
     if newest.values().all(|other| other.origin == last.origin || is_replaced(other)) {
         Ok(last.origin)
     } else {

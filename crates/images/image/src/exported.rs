@@ -3,6 +3,7 @@
 //! ```text
 //! sha256-HEX            a blob
 //! sha256-HEX.manifest   the digest of the manifest of the image with this ID
+//! sha256-HEX.id         the ID of the image that has this digest in its name
 //! ```
 
 use std::fs::{self, File};
@@ -58,7 +59,14 @@ impl ImageStore {
                 linked.map_err(|e| ImageError::io("export", digest, e))?;
             }
         }
-        fs::write(exported.manifest(&id)?, &image.manifest).map_err(|e| ImageError::io("export", &id, e))
+        let note = |path, text: &str| fs::write(path, text).map_err(|e| ImageError::io("export", &id, e));
+        named.iter().try_for_each(|digest| note(exported.path(digest, ".id")?, &id))?;
+        note(exported.manifest(&id)?, &image.manifest)
+    }
+
+    /// Loads the image that a registry has under a digest. Returns false unless the directory has it.
+    pub(crate) async fn import_pulled(self: &Arc<Self>, reference: &str, directory: &Path) -> Result<bool> {
+        self.stand_in_from(Some(&(Arc::new(Exported(directory.to_owned())) as _)), reference).await
     }
 
     /// Loads an image if the directory has it. It gets its tag unless another image has that. `build` are the IDs of all platforms of its
@@ -104,17 +112,23 @@ impl SwarmImages for Exported {
         Ok(vec![ImageHolder { node: NodeId(0), hostname, addr: None, ready: true, image: HeldImage::default(), ticket: None }])
     }
 
-    async fn sources(&self, _: &str, _: &[NodeId]) -> skep_engine_api::Result<Vec<ImageHolder>> {
-        Ok(Vec::new())
+    async fn sources(&self, image: &str, failed: &[NodeId]) -> skep_engine_api::Result<Vec<ImageHolder>> {
+        if failed.is_empty() { self.find(image, None).await } else { Ok(Vec::new()) }
     }
 
     async fn documents(&self, _: &ImageHolder, image: &str) -> skep_engine_api::Result<ImageDocuments> {
         let own = self.read(image)?.into();
-        Ok(match fs::read_to_string(self.manifest(image)?) {
-            Ok(digest) => ImageDocuments { manifest: self.read(&digest)?.into(), config: own, ..ImageDocuments::default() },
+        let named = fs::read_to_string(self.path(image, ".id")?).ok();
+        let id = named.as_deref().unwrap_or(image);
+        let mut documents = ImageDocuments::default();
+        if let Ok(digest) = fs::read_to_string(self.manifest(id)?) {
+            (documents.manifest, documents.config) = (self.read(&digest)?.into(), self.read(id)?.into());
+        }
+        if named.is_some() || documents.config.0.is_empty() {
             // It is the digest in a name.
-            Err(_) => ImageDocuments { index: own, ..ImageDocuments::default() },
-        })
+            documents.index = own;
+        }
+        Ok(documents)
     }
 
     async fn layer(&self, _: &ImageHolder, request: LayerRequest) -> skep_engine_api::Result<Archive> {

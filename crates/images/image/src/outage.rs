@@ -64,8 +64,17 @@ impl ImageStore {
 
     /// Gets an image from other nodes, and names it as a pull does. Returns false if the name has no digest, or if no node has the image.
     pub(crate) async fn stand_in(self: &Arc<Self>, reference: &str) -> Result<bool> {
+        self.stand_in_from(self.nodes.get(), reference).await
+    }
+
+    /// Like [`stand_in`](Self::stand_in), with these nodes.
+    pub(crate) async fn stand_in_from(
+        self: &Arc<Self>,
+        nodes: Option<&Arc<dyn skep_engine_api::SwarmImages>>,
+        reference: &str,
+    ) -> Result<bool> {
         let name = Reference::parse(reference)?;
-        let (Some(digest), Some(nodes)) = (name.digest.clone(), self.nodes.get()) else { return Ok(false) };
+        let (Some(digest), Some(nodes)) = (name.digest.clone(), nodes) else { return Ok(false) };
         let others = Neighbours::new(Arc::clone(nodes), &digest);
         let lease = Arc::new(self.lease());
         let fetched = self.fetch_without_registry(&name, &digest, &others, &lease).await;

@@ -93,11 +93,35 @@ impl HostImages {
     /// No node has the image, or the disk reports an error.
     pub async fn export(&self, pin: &ImagePin, reference: &str, directory: &Path) -> Result<()> {
         self.keep(pin, reference).await?;
+        self.export_own(&pin.id, reference, directory).await
+    }
+
+    /// Like [`export`](Self::export), for the image that a registry has under a digest.
+    ///
+    /// # Errors
+    /// No node has the image, or the disk is almost full or reports an error.
+    pub async fn export_pulled(&self, reference: &str, directory: &Path) -> Result<()> {
+        if self.id_of(reference).is_none() {
+            self.keep_pulled(reference).await?;
+        }
+        self.export_own(&self.store.get(reference)?.id, reference, directory).await
+    }
+
+    async fn export_own(&self, id: &str, reference: &str, directory: &Path) -> Result<()> {
         let store = Arc::clone(&self.store);
-        let [id, reference] = [&pin.id, reference].map(str::to_owned);
-        let directory = directory.to_owned();
-        let exported = tokio::task::spawn_blocking(move || store.export(&id, &reference, &directory)).await;
-        Ok(exported.unwrap_or_else(|e| Err(ImageError::io("export", &pin.id, std::io::Error::other(e))))?)
+        let ([own, reference], directory) = ([id, reference].map(str::to_owned), directory.to_owned());
+        let exported = tokio::task::spawn_blocking(move || store.export(&own, &reference, &directory)).await;
+        Ok(exported.unwrap_or_else(|e| Err(ImageError::io("export", id, std::io::Error::other(e))))?)
+    }
+
+    /// Loads an image if [`export_pulled`](Self::export_pulled) has put it into a directory. Returns false otherwise.
+    ///
+    /// # Errors
+    /// The disk reports an error.
+    pub async fn import_pulled(&self, reference: &str, directory: &Path) -> Result<bool> {
+        let turn = self.turn(reference);
+        let _turn = turn.lock().await;
+        Ok(self.store.import_pulled(reference, directory).await?)
     }
 
     /// Loads an image if [`export`](Self::export) has put it into a directory.

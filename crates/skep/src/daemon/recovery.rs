@@ -81,6 +81,13 @@ impl SwarmBackups for HostBackups {
         let dir = self.scratch(&self.on_disk)?;
         let mut lack = None;
         for SavedImage { pin, name, is_needed } in images {
+            let Some(pin) = pin else {
+                // Its registry usually has it, too. The next backup tries again.
+                if let Err(error) = self.images.export_pulled(name, &dir.0).await {
+                    tracing::warn!(image = name, %error, "backups: an image is only in its registry");
+                }
+                continue;
+            };
             match self.images.export(pin, name, &dir.0).await {
                 Err(error) if *is_needed => lack = Some(format!("it lacks an image: {}", error.message)),
                 Err(error) => tracing::debug!(image = name, %error, "backups: the image of an earlier version is left out"),
@@ -102,16 +109,28 @@ impl SwarmBackups for HostBackups {
     }
 
     async fn load_images(&self, target: &SwarmTarget, images: &[SavedImage]) -> Result<(), String> {
-        if images.iter().all(|image| self.images.has_copy(&image.pin, &image.name)) {
+        let is_here = |SavedImage { pin, name, .. }: &SavedImage| {
+            pin.as_ref().map_or_else(|| self.images.id_of(name).is_some(), |pin| self.images.has_copy(pin, name))
+        };
+        if images.iter().all(is_here) {
             return Ok(());
         }
         let dir = self.scratch(&self.on_disk)?;
-        self.trees(IMAGES, target).restore(&dir.0, target.origin, target.until).await.map_err(|e| e.message)?;
-        for SavedImage { pin, name, .. } in images {
+        let built = Vec::from_iter(images.iter().filter_map(|image| Some((image.pin.as_ref()?, &image.name))));
+        match self.trees(IMAGES, target).restore(&dir.0, target.origin, target.until).await {
+            Err(error) if built.is_empty() => tracing::warn!(%error, "recovery: the images must come from their registries"),
+            restored => drop(restored.map_err(|e| e.message)?),
+        }
+        for (pin, name) in &built {
             // The platforms of a build got their name at the same moment.
-            let of_build = images.iter().filter(|other| other.name == *name && other.pin.named == pin.named);
-            let build = Vec::from_iter(of_build.map(|other| other.pin.id.as_str()));
+            let of_build = built.iter().filter(|(other, same)| same == name && other.named == pin.named);
+            let build = Vec::from_iter(of_build.map(|(other, _)| other.id.as_str()));
             self.images.import(pin, name, &build, &dir.0).await.map_err(|e| format!("load {name}: {}", e.message))?;
+        }
+        for SavedImage { name, .. } in images.iter().filter(|image| image.pin.is_none() && !is_here(image)) {
+            if let Err(error) = self.images.import_pulled(name, &dir.0).await {
+                tracing::warn!(image = name, %error, "recovery: an image must come from its registry");
+            }
         }
         Ok(())
     }

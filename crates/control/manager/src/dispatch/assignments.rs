@@ -142,8 +142,11 @@ fn assignment(store: &Store, t: &Task) -> Option<Assignment> {
     })
 }
 
-/// True if another task of the same revision runs, or has run in the same slot.
+/// True if another task of the same revision runs, or has run in the same slot, or in the swarm that this one brings back.
 fn has_run(store: &Store, task: &Task) -> bool {
+    if skep_plan::recovery::is_recovering(store) {
+        return true;
+    }
     let running = store.desired_tasks(task.service, task.revision, Time(i64::MIN)..=Time(i64::MAX - 1));
     let mut all = running.chain(store.tasks_of_slot(task.service, task.slot_key()));
     all.any(|other| other.id != task.id && other.revision == task.revision && other.running_since.is_some())

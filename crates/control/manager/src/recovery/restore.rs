@@ -94,8 +94,8 @@ impl Manager {
             RecoveryStep::Stack(name) => recovery.deploy(name).await?,
             RecoveryStep::Replace if request.replaces => {
                 let stacks = recovery.saved.stacks.keys().cloned().collect();
-                let SwarmBackup { webhook, zone, .. } = recovery.saved;
-                let object = RecoveredObject::Replacement { origin: target.origin, webhook, zone, stacks };
+                let SwarmBackup { webhook, zone, keys, .. } = recovery.saved;
+                let object = RecoveredObject::Replacement { origin: target.origin, webhook, zone, keys, stacks };
                 self.call(ControlRequest::Recover(Box::new(object))).await?;
             }
             RecoveryStep::Replace => return Err(refused("a rehearsal replaces no swarm".to_owned())),

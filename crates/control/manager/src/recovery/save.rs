@@ -58,7 +58,8 @@ impl Wanted {
             return None;
         }
         let images = recovery::images(saved.stacks.values());
-        let mut names: Vec<String> = images.iter().map(|image| format!("{} {}", image.pin.id, image.name)).collect();
+        let name = |image: &SavedImage| format!("{} {}", image.pin.as_ref().map_or("", |pin| &pin.id), image.name);
+        let mut names: Vec<String> = images.iter().map(name).collect();
         names.sort_unstable();
         let bytes = encode_backup(&saved);
         let since = store.cluster().and_then(|cluster| cluster.spec.labels.get(SINCE)).map_or("", String::as_str);

@@ -58,7 +58,7 @@ pub fn write<E>(
         {
             transaction.stacks.push(Arc::new(row.clone()));
         }
-        RecoveredObject::Replacement { origin, webhook, zone, stacks } => {
+        RecoveredObject::Replacement { origin, webhook, zone, keys, stacks } => {
             if let Some(zone) = zone {
                 cluster.spec.labels.entry(skep_options::protect::ZONE.to_owned()).or_insert_with(|| zone.clone());
             }
@@ -66,6 +66,8 @@ pub fn write<E>(
             let is_first = !super::origin(store).is_related(*origin);
             if is_first {
                 **state = RecoveryState { origin: Some(super::successor(*origin, old.id)), ..RecoveryState::default() };
+                let is_new = |key: &&skep_types::stack_key::StackKey| old.stack_keys.iter().all(|own| own.id != key.id);
+                cluster.stack_keys.extend(keys.iter().filter(is_new).cloned());
             }
             (state.rehearses, state.is_trial) = (None, false);
             if is_first || state.unfinished == Some(*origin) {

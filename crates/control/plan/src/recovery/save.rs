@@ -10,10 +10,12 @@ use skep_types::deploy::StepDependency;
 use skep_types::file::{FileKind, StoredFile};
 use skep_types::history::STACK_LABEL;
 use skep_types::object::{Meta, Node, Service};
+use skep_types::program::is_program;
 use skep_types::recovery::{FORMAT, FormerNode, SavedImage, SavedService, SavedStack, SavedVolume, SwarmBackup, VolumeBackups};
 use skep_types::site::{Issuer, Site, USERS};
 use skep_types::spec::{Role, ServiceMode};
 use skep_types::stack::StackNetwork;
+use skep_types::stack_key::StackKey;
 use skep_types::{NodeId, Time};
 
 use crate::backups::sources;
@@ -84,6 +86,8 @@ fn save_objects(store: &Store, saved: &mut SwarmBackup) {
     });
     saved.trusted_proxies = store.cluster().map(|cluster| cluster.trusted_proxies.clone()).unwrap_or_default();
     saved.zone = super::target(store).and_then(|target| target.zone).map(str::to_owned);
+    let keys = store.cluster().into_iter().flat_map(|cluster| &cluster.stack_keys);
+    saved.keys = keys.map(|key| StackKey { used_at: None, ..key.clone() }).collect();
     saved.webhook = store.alerts().and_then(|alerts| alerts.webhook.clone());
 }
 
@@ -176,12 +180,15 @@ fn sort(stack: &mut SavedStack) {
     }
 }
 
-/// Returns the images of stacks that no registry has, those of the services first.
+/// Returns the images of the services of stacks, and then those of their earlier versions that no registry has.
 pub fn images<'a>(stacks: impl Iterator<Item = &'a SavedStack> + Clone) -> Vec<SavedImage> {
-    let services = stacks.clone().flat_map(|stack| &stack.services).flat_map(|service| service.spec.task.pins());
-    let needed = services.map(|(pin, name)| SavedImage { pin, name: name.to_owned(), is_needed: true });
+    let tasks = stacks.clone().flat_map(|stack| &stack.services).map(|service| &service.spec.task);
+    let built = tasks.clone().flat_map(|task| task.pins()).map(|(pin, name)| (Some(pin), name));
+    let pulled = tasks.filter(|task| task.image_pin.is_none()).map(|task| task.container.image.as_str());
+    let pulled = pulled.filter(|name| name.contains('@') && !is_program(name)).map(|name| (None, name));
+    let needed = built.chain(pulled).map(|(pin, name)| SavedImage { pin, name: name.to_owned(), is_needed: true });
     let listed = stacks.flat_map(|stack| &stack.versions).flat_map(|row| row.images.iter().cloned());
     let mut seen = BTreeSet::new();
-    let all = needed.chain(listed.map(|(pin, name)| SavedImage { pin, name, is_needed: false }));
-    all.filter(|image| seen.insert((image.pin.id.clone(), image.name.clone()))).collect()
+    let all = needed.chain(listed.map(|(pin, name)| SavedImage { pin: Some(pin), name, is_needed: false }));
+    all.filter(|image| seen.insert((image.pin.as_ref().map(|pin| pin.id.clone()), image.name.clone()))).collect()
 }

@@ -110,6 +110,7 @@ fn replacement(stacks: &[&str]) -> RecoveredObject {
         origin: OLD,
         webhook: None,
         zone: None,
+        keys: Vec::new(),
         stacks: stacks.iter().map(|name| (*name).to_owned()).collect(),
     }
 }
