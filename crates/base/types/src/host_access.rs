@@ -12,6 +12,9 @@ use crate::spec::{HostSettings, MountKind, TaskSpec};
 /// Label of a service that must not reach its node. `skep up` gives it to previews.
 pub const CONFINED_LABEL: &str = "com.skep.confined";
 
+/// Label of a container with a copy of real data: it opens no connection beyond its overlay networks, and no schedule starts it.
+pub const ISOLATED_LABEL: &str = "com.skep.isolated";
+
 /// Kernel parameters of which each container has its own.
 const OWN_SYSCTLS: [&str; 6] = ["net.", "fs.mqueue.", "kernel.shm", "kernel.msg", "kernel.sem", "kernel.domainname"];
 /// Log options that name no file or socket of the host.

@@ -78,6 +78,7 @@ fn example_in_the_documentation_is_the_output_of_the_planner() {
         ingress: None,
         ingress_ports: Vec::new(),
         dns_port: None,
+        is_isolated: false,
     };
     let before = Facts { bridges: vec![bridge], ..Facts::default() };
     let after = Facts { containers: vec![container], ..before.clone() };

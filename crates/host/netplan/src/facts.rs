@@ -269,6 +269,8 @@ pub struct ContainerNetworks {
     pub ingress_ports: Vec<(Protocol, u16)>,
     /// Port of the DNS resolver on 127.0.0.11, if the container has one.
     pub dns_port: Option<u16>,
+    /// It opens connections only on its overlay networks.
+    pub is_isolated: bool,
 }
 
 /// Route of ingress requests to a container, for one address family.

@@ -13,8 +13,8 @@ use skep_types::swarm_host::DEFAULT_NETWORK;
 
 use crate::facts::{ContainerNetworks, Endpoint, EndpointNetwork, Facts};
 use crate::host::LOCAL_TABLE;
-use crate::nft::rule::{base, dnat, dport, is, join, l4proto};
-use crate::nft::{ChainKind, Expr, HookPoint, LoadedProperty, Table};
+use crate::nft::rule::{NEW, base, bits, dnat, dport, is, join, l4proto, oif, verdict};
+use crate::nft::{ChainKind, Expr, HookPoint, LoadedProperty, Table, Verdict};
 use crate::state::{ChildKind, Link, LinkAddress, LinkKind, MacvlanMode, NetnsState, Ns, PortMode, Route};
 use crate::version::IpVersion;
 use crate::{arrival, overlay};
@@ -142,6 +142,14 @@ fn table(facts: &Facts, container: &ContainerNetworks, version: IpVersion, kept:
         };
         let rules = vec![resolver(crate::nft::rule::UDP), resolver(crate::nft::rule::TCP)];
         table.chains.insert(DNS_CHAIN.to_owned(), base(ChainKind::Nat, HookPoint::Output, -101, rules));
+    }
+    if container.is_isolated && (version == IpVersion::V4 || facts.ipv6) {
+        let ways_out = container.endpoints.iter().filter(|e| !matches!(e.attach, EndpointNetwork::Overlay(_)));
+        let close =
+            |e: &Endpoint| join(vec![oif(&e.ifname), bits(LoadedProperty::CtState, NEW, false), verdict(Verdict::Drop)]);
+        table
+            .chains
+            .insert("isolated".to_owned(), base(ChainKind::Filter, HookPoint::Postrouting, 0, ways_out.map(close).collect()));
     }
     let overlays: BTreeSet<&str> = container
         .endpoints

@@ -66,6 +66,7 @@ fn tables(services: &[ServiceView]) -> NetnsState {
         ingress: None,
         ingress_ports: Vec::new(),
         dns_port: Some(53),
+        is_isolated: false,
     };
     let facts = Facts { member: Some(member), ..Facts::default() };
     NetnsState { tables: sandbox::sandbox(&facts, &container).tables, ..NetnsState::default() }

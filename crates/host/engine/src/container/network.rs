@@ -124,6 +124,7 @@ impl Engine {
             ports: ports.iter().map(port_request).collect(),
             no_ipv6: etc::disables_ipv6(&info.host.sysctls),
             ids: info.ids,
+            is_isolated: info.config.labels.contains_key(skep_types::host_access::ISOLATED_LABEL),
             stack: crate::dns::StackMember::of(&info.config.labels),
             dns: DnsOptions {
                 servers: own_or(&info.host.dns, &defaults.dns).iter().filter_map(|s| s.parse().ok()).collect(),

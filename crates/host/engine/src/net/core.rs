@@ -298,6 +298,7 @@ impl Core {
             ingress: sandbox.request.ingress_address,
             ingress_ports: sandbox.request.ingress_ports.clone(),
             dns_port: sandbox.resolver,
+            is_isolated: sandbox.request.is_isolated,
         }
     }
 

@@ -83,7 +83,7 @@ impl Core {
         if !sandbox.request.dns.servers.is_empty() {
             return upstream(sandbox.request.dns.servers.clone(), true);
         }
-        if !sandbox.endpoints.iter().any(|e| e.default_route) {
+        if sandbox.request.is_isolated || !sandbox.endpoints.iter().any(|e| e.default_route) {
             return Vec::new();
         }
         // Read the file each time: it changes when the host moves to another network.

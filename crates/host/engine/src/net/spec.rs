@@ -285,6 +285,9 @@ pub struct SandboxRequest {
     /// True if the container's sysctls disable IPv6: it gets no IPv6 addresses.
     #[serde(default)]
     pub no_ipv6: bool,
+    /// It opens connections only on its overlay networks, and resolves only their names.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_isolated: bool,
     /// The stack of a task, which decides the meaning of names.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stack: Option<crate::dns::StackMember>,

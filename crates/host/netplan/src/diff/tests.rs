@@ -232,6 +232,7 @@ fn container(t: u8, published: bool, dual: bool, dual_bridge: bool, bridged: boo
         ingress: Some(Ipv4Addr::new(10, 255, 0, t)),
         ingress_ports: vec![(protocol(t.into()), 80)],
         dns_port: Some(4000),
+        is_isolated: false,
     }
 }
 

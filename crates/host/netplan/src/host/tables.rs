@@ -277,6 +277,7 @@ mod tests {
             ingress: None,
             ingress_ports: Vec::new(),
             dns_port: None,
+            is_isolated: false,
         };
         Facts { bridges: vec![bridge], containers: vec![container], ..Facts::default() }
     }

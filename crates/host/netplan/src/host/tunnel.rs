@@ -174,6 +174,7 @@ mod tests {
             ingress: None,
             ingress_ports: Vec::new(),
             dns_port: None,
+            is_isolated: false,
         };
         let member = SwarmMember::new(NodeId(1), addr, 1500, plane);
         Facts { member: Some(member), containers: vec![container], ..Facts::default() }
