@@ -63,10 +63,14 @@ pub fn keeps_history(store: &Store, service: &Service) -> bool {
     can(service) && !partners(store, service).iter().any(|other| can(other) && is_older(other))
 }
 
-/// True if the holder of a volume is gone. A user who names no time then wants the latest files, and otherwise earlier ones.
+/// True if the files of a volume are gone, or their holder. A user who names no time then wants the latest files, and otherwise earlier ones.
 #[must_use]
 pub fn is_lost(store: &Store, volume: &str) -> bool {
-    store.volume(volume).is_some_and(|record| store.node(record.holder).is_none_or(|node| node.state == NodeState::Down))
+    let Some(record) = store.volume(volume) else {
+        return volume::users(store, volume).is_empty()
+            && store.nodes_with_volume(volume).all(|(_, found)| found.files.is_none());
+    };
+    store.node(record.holder).is_none_or(|node| node.state == NodeState::Down) || volume::is_missing(store, record)
 }
 
 /// Returns the reason why a volume lacks the mount for its history. A task that is newer than the report may have brought it.

@@ -1,9 +1,14 @@
 //! `down` and `up --down`: removes a stack, or with `--dry-run` lists what would be removed.
 
+use std::collections::BTreeSet;
 use std::io::IsTerminal;
 
-use serde_json::json;
+use serde_json::{Value, json};
+use skep_own_api::backups::BackupBody;
+use skep_own_api::data::{DataReport, Verdict, VolumeData};
 use skep_own_api::plan::{ObjectChange, PlanView, StackBody};
+use skep_own_api::volumes::SwarmVolume;
+use skep_units::date::parse;
 
 use super::preview::PreviewRequest;
 use super::{HAS_CHANGES, address, ask, check_manager, files, preview};
@@ -11,11 +16,13 @@ use crate::app::{App, Failure};
 use crate::commands::stack::managed::ManagedDeploy;
 use crate::commands::stack::remove::wait_until_stopped;
 use crate::commands::stack::stop;
+use crate::commands::volume::backup::through_managers;
 use crate::grammar::{Arity, Command, Matches};
 use crate::output::{print, warn};
 
 /// Options that only affect a deploy.
-const DEPLOY_FLAGS: [&str; 11] = [
+const DEPLOY_FLAGS: [&str; 13] = [
+    "at",
     "build",
     "build-here",
     "detach",
@@ -25,6 +32,7 @@ const DEPLOY_FLAGS: [&str; 11] = [
     "no-build",
     "pull",
     "wait",
+    "with-data",
     "with-external",
     "with-registry-auth",
 ];
@@ -78,7 +86,37 @@ pub(super) async fn down(app: &App, matches: &Matches) -> Result<u8, Failure> {
     if preview.is_none() && existing.iter().any(|service| service["Standbys"][0].is_object()) {
         stop::before_removal(app, &name).await?;
     }
+    if preview.is_none()
+        && let Err(error) = complete_backups(app, &existing).await
+    {
+        warn(&format!("WARNING: the backups of {name} lack its last changes: {}", error.unless_interrupted()?.message));
+    }
     carry_out(app, &name, asks.then_some(plan.questions), preview.is_some()).await
+}
+
+/// Backs up the volumes whose files a restore, move or failover has brought since their last backup. That has ended their history, and
+/// without services, nothing would begin the next one.
+async fn complete_backups(app: &App, services: &[Value]) -> Result<(), Failure> {
+    let is_own = |name: &String| services.iter().any(|service| service["Spec"]["Name"] == **name);
+    let volumes: Vec<SwarmVolume> = app.unversioned().get_as("/skep/v1/swarm-volumes").await?;
+    let is_newer = |volume: &SwarmVolume| volume.backup.as_ref().is_some_and(|backup| parse(backup) < parse(&volume.since));
+    let open = volumes.into_iter().filter(|volume| is_newer(volume) && volume.services.iter().any(is_own));
+    let mut open = BTreeSet::from_iter(open.map(|volume| volume.name));
+    if open.is_empty() {
+        return Ok(());
+    }
+    let data: DataReport = app.unversioned().get_as("/skep/v1/swarm/data").await?;
+    let can = |volume: &&VolumeData| {
+        !matches!(volume.verdict, Verdict::Failed | Verdict::Lost)
+            && volume.backup.as_ref().is_some_and(|backup| backup.is_scheduled && !backup.is_dump)
+    };
+    for VolumeData { name, .. } in data.volumes.iter().filter(can) {
+        if open.contains(name) {
+            let made = through_managers(app, name, "make", &BackupBody::default()).await?.backups;
+            open.retain(|other| made.iter().all(|backup| backup.volume != *other));
+        }
+    }
+    Ok(())
 }
 
 /// Rejects options that would have no effect together with `--down`.
