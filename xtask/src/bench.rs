@@ -83,7 +83,7 @@ pub(crate) const USAGE: &str = "  bench swarm [--smoke] [--rounds N] [--skep-onl
   bench swarm-host [--smoke | --binary FILE]
                          `run`, 100 containers at once and `ps` through the swarm socket, beside the hosts' own sockets; needs root
                          --smoke     a debug build, a few containers
-  bench volumes [files|idle|speed|far|pages|waits|cuts|undo|history|restic] [--smoke]
+  bench volumes [files|idle|speed|far|pages|waits|cuts|undo|large|history|restic] [--smoke]
                          PostgreSQL with 10 GB under load: move, standby, failover, backup; needs root, postgresql and 50 GB of disk
                          files       instead, the standby of 100,000 small files
                          idle        instead, the processor time for 50 idle volumes, before and after `skep protect`

@@ -26,8 +26,9 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
         ["cuts"] => (BuildProfile::Fast, &["cuts", "100"]),
         ["undo"] => (BuildProfile::Fast, &["undo", "50"]),
         ["history"] => (BuildProfile::Fast, &["history", "5"]),
+        ["large"] => (BuildProfile::Fast, &["large", "100"]),
         ["restic"] => (BuildProfile::Fast, &["restic", "1000"]),
-        [part @ ("speed" | "far" | "pages" | "waits" | "undo" | "history" | "restic"), "--smoke"] => {
+        [part @ ("speed" | "far" | "pages" | "waits" | "undo" | "large" | "history" | "restic"), "--smoke"] => {
             (BuildProfile::Debug, &[*part, "1"])
         }
         ["cuts", "--smoke"] => (BuildProfile::Debug, &["cuts", "2"]),
@@ -38,7 +39,7 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     let workspace = Workspace::read()?;
     let skep = super::program(&workspace, profile)?;
     let driver = super::driver(&workspace)?;
-    let conda = matches!(numbers[0], "pages" | "undo" | "history" | "restic")
+    let conda = matches!(numbers[0], "pages" | "undo" | "large" | "history" | "restic")
         .then(crate::test::provide_conda)
         .transpose()?
         .map(|folder| ("SKEP_CONDA", folder));

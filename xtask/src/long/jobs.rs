@@ -201,6 +201,7 @@ pub(crate) const JOBS: &[Job] = &[
             "cargo xtask bench volumes waits --smoke",
             "cargo xtask bench volumes cuts --smoke",
             "cargo xtask bench volumes undo --smoke",
+            "cargo xtask bench volumes large --smoke",
             "cargo xtask bench volumes history --smoke",
             "cargo xtask bench volumes restic --smoke",
             "cargo xtask bench entry layers --binary target/debug/skep",

@@ -11,7 +11,7 @@ use crate::{cache, clients, packages};
 /// The release of nextest that is installed if there is none. The newest one may need a newer compiler.
 const NEXTEST: &str = "cargo-nextest@0.9.143";
 /// Programs of long tests that Debian lacks. Compose is the release whose rules for files Skep follows.
-const CONDA: [&str; 4] = ["docker-compose=5.5", "gitea=1.25", "rclone=1.73", "restic=0.18"];
+const CONDA: [&str; 5] = ["docker-compose=5.5", "gitea=1.25", "postgresql=18", "rclone=1.73", "restic=0.18"];
 /// Age after which the clients of sid are downloaded again. Its packages change daily.
 const SID_AGE: Duration = Duration::from_secs(24 * 3600);
 

@@ -23,6 +23,8 @@ pub const DEADLINE: &str = "skep.update.deadline";
 pub const PREFER: &str = "skep.mesh.prefer";
 /// Service option: with the value `on`, tasks move to nodes that have fewer of them, for example after a node has returned.
 pub const REBALANCE: &str = "skep.rebalance";
+/// Service option: with the value `off`, a proof of its backups only restores the files.
+pub const PROOF: &str = "skep.proof";
 /// Service option: with the value `auto`, each task has a user namespace.
 pub const USERNS: &str = "skep.userns";
 /// Service option: with the value `busy`, tasks whose health command ends with code 2 are the last to stop.
@@ -240,7 +242,7 @@ pub(crate) fn check_values(labels: &Labels) -> Result<(), String> {
         standby::COPIES => matches!(v.trim(), "1" | "2").then_some(()).ok_or("2 for a standby, or 1"),
         USERNS => (v == "host" || userns::size(v).is_some()).then_some(()).ok_or(userns::MODES),
         STOP_LAST => (v == "busy").then_some(()).ok_or("busy"),
-        REBALANCE => matches!(v, "on" | "off").then_some(()).ok_or("on or off"),
+        REBALANCE | PROOF => matches!(v, "on" | "off").then_some(()).ok_or("on or off"),
         _ if [SCHEDULE, SCALE, hosts::HOST, backup::BACKUP].into_iter().any(|start| key.starts_with(start)) => Ok(()),
         _ => duration(v).map(drop).ok_or("a duration above zero, such as 90s or 1h30m"),
     })

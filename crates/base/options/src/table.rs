@@ -68,6 +68,7 @@ pub const LABELS: &[Label] = &[
     label("skep.host.strip", Form::TrueOrFalse, "`false`", "the containers get the path without the start that belongs to the host name"),
     label("skep.host.timeout", Form::Duration, "`60s`; none with `h2c`", "time until the response begins; `0` removes the limit"),
     label("skep.mesh.prefer", Form::Word, "`any`", "with `local`, nodes with tasks of the service send requests for its published ports only to these"),
+    label("skep.proof", Form::OnOrOff, "`on`", "the [proof](backups.md#proofs) of its backups starts a copy of the service"),
     label("skep.rebalance", Form::OnOrOff, "`off`", "tasks [move to nodes](scaling.md#rebalance-tasks) that return or join"),
     label("skep.restart.backoff", Form::Duration, "", "the restart delay doubles with each crash, up to this limit. It starts over after a task ran for longer"),
     label("skep.scale.accepts", Form::Text, "", "target for the new TCP connections of a task per second"),

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use skep_units::key_file::KeyFile;
 
+use crate::proof::Proof;
 use crate::schedule::{NextRun, OffsetChange};
 use crate::volume_history::History;
-use crate::{MoveId, NodeId, Secret, Time};
+use crate::{MoveId, NodeId, OriginId, Secret, Time};
 
 /// Start of a value of the label `skep.backup.to` that names a node.
 pub const NODE: &str = "node:";
@@ -88,6 +89,12 @@ pub struct BackupItem {
     /// The target lacks the changes since the time of this failure.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history_failure: Option<BackupFailure>,
+    /// The latest proof.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proof: Option<Proof>,
+    /// Due time of a proof that has no result yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proof_due: Option<Time>,
 }
 
 /// The result of reading all backups of a volume.
@@ -192,7 +199,7 @@ pub struct ContainerCommand {
     pub command: String,
 }
 
-/// The content of a secret for backups.
+/// The content of a secret for backups, and the swarm that has it.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct BackupAccess {
     /// Text from which the key of the backups is derived.
@@ -218,6 +225,9 @@ pub struct BackupAccess {
     /// Further certificate authorities for the object store: the path of their file on the node.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub ca_bundle: String,
+    /// The origin of the swarm that writes. It must stop when another one has replaced it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub swarm: Option<OriginId>,
 }
 
 impl BackupAccess {
@@ -235,7 +245,17 @@ impl BackupAccess {
         }
         let former_keys = file.former_keys(content).into_iter().map(Secret).collect();
         let KeyFile { key, stacks_key: _, target: _, endpoint, region, id, secret, token, ca_bundle } = file;
-        Ok(Self { key: key.into(), former_keys, endpoint, region, id, secret: secret.into(), token: token.into(), ca_bundle })
+        Ok(Self {
+            key: key.into(),
+            former_keys,
+            endpoint,
+            region,
+            id,
+            secret: secret.into(),
+            token: token.into(),
+            ca_bundle,
+            swarm: None,
+        })
     }
 }
 

@@ -59,6 +59,7 @@ pub mod page;
 pub mod path;
 pub mod pem;
 pub mod program;
+pub mod proof;
 pub mod protection;
 pub mod reason;
 pub mod recovery;

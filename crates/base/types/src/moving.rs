@@ -209,6 +209,8 @@ pub enum VolumeAction {
     Histories(Vec<HistoryOrder>),
     /// Send the changes of the volumes to their target now.
     FlushHistory,
+    /// Remove the volumes of the preview with this stack. The work goes on while a container has one.
+    EndPreview(String),
 }
 
 /// Which passes the source has to make. Each goal includes the previous ones.

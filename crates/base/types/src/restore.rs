@@ -69,6 +69,8 @@ pub enum BackupGoal {
     Restore(Vec<StoredBackup>),
     /// Make the scheduled backup now. The caller repeats the request with the mark of the latest answer until there is a result.
     Make(Option<BackupMark>),
+    /// Prove the last backups of the volume's stack now. The caller repeats the request as for [`Make`](Self::Make).
+    Prove(Option<BackupMark>),
 }
 
 /// The answer to a [`BackupRequest`].
@@ -84,7 +86,10 @@ pub struct BackupAnswer {
     pub users: Vec<(String, bool)>,
     /// State of the work.
     pub report: VolumeReport,
-    /// For [`BackupGoal::Make`], as long as there is no result.
+    /// For [`BackupGoal::Make`] and [`BackupGoal::Prove`], as long as there is no result.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mark: Option<BackupMark>,
+    /// For [`BackupGoal::Prove`]: the result for each volume of the stack.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub proofs: Vec<(String, crate::proof::Proof)>,
 }

@@ -40,7 +40,8 @@ pub enum OwnStack<'a> {
 }
 
 /// True for the name of a preview that keys can have.
-fn is_preview(name: &str) -> bool {
+#[must_use]
+pub fn is_preview(name: &str) -> bool {
     name.strip_prefix(PREVIEW_PREFIX)
         .is_some_and(|number| !number.is_empty() && number.bytes().all(|digit| digit.is_ascii_digit()))
 }

@@ -67,6 +67,19 @@ pub enum Reading {
         /// An absolute path, if they go there instead of into the volume.
         directory: Option<String>,
     },
+    /// Restore them into new volumes of a preview.
+    Copy(CopyOrder),
+}
+
+/// The new volumes for [`Reading::Copy`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopyOrder {
+    /// The name of each copy, by that of its volume. The work covers those that are restored together with the one of the request.
+    pub names: BTreeMap<String, String>,
+    /// The stack of the preview. The copies end with it.
+    pub preview: String,
+    /// All files must come from the target, and the node needs the memory to run their services a second time.
+    pub is_proof: bool,
 }
 
 /// An entry of a directory in a backup.

@@ -43,6 +43,16 @@ fn history(BackupStatus { name, item, history_obstacle, .. }: &BackupStatus, now
     Some(format!("  History of {name}: {text}"))
 }
 
+/// Describes the latest proof, or else the first one.
+fn proof(BackupStatus { name, item, .. }: &BackupStatus, now: Time) -> Option<String> {
+    let text = match (&item.proof, item.proof_due) {
+        (Some(proof), _) => format!("{}, {}", ago(proof.at, now), proof.outcome),
+        (None, Some(due)) if due > now => format!("the first one begins in {}", between(now, due)),
+        (None, due) => due.map(|_due| "the first one is due".to_owned())?,
+    };
+    Some(format!("  Proof of {name}: {text}"))
+}
+
 fn first_backup(gaps: &Gaps) -> Option<String> {
     let volume = gaps.awaits_first.as_ref()?;
     Some(format!("{volume} has no backup before the first scheduled one. To make one now: skep volume backup {volume}"))
@@ -71,6 +81,7 @@ pub(crate) fn lines(status: &ServiceStatus, now: Time) -> Vec<String> {
             backup.problems.iter().find(|one| matches!(one.reason, Reason::BackupOnHolder | Reason::BackupUnconfirmed));
         lines.extend(of_target.map(|one| format!("    But {}: {}", one.text, one.remedy.as_deref().unwrap_or_default())));
         lines.extend(history(backup, now));
+        lines.extend(proof(backup, now));
     }
     lines.extend(status.gaps.not_backed_up.iter().map(|text| format!("  Not in the backups: {text}")));
     lines.extend(first_backup(&status.gaps).map(|text| format!("  {text}")));

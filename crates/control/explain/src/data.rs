@@ -1,12 +1,13 @@
 //! The managers' status of the data, as clients get it.
 
 use skep_own_api::data::{
-    BackupData, CheckData, DataProblem, DataReport, Restart, ServiceData, StandbyData, Verdict, VolumeData,
+    BackupData, CheckData, DataProblem, DataReport, ProofData, Restart, ServiceData, StandbyData, Verdict, VolumeData,
 };
 use skep_plan::standby::JournalRestart;
 pub use skep_plan::status::DataStatus;
 use skep_plan::status::{self, BackupStatus, Gaps, Problem, ServiceStatus, SlotStatus, VolumeStatus};
 use skep_types::Time;
+use skep_types::proof::Proof;
 use skep_types::stack_plan::PlacementCause;
 
 /// Returns the response of `GET /skep/v1/swarm/data`.
@@ -64,6 +65,17 @@ fn verdict(verdict: status::Verdict) -> Verdict {
     }
 }
 
+/// Describes a proof.
+#[must_use]
+pub fn proof(Proof { at, outcome }: &Proof) -> ProofData {
+    ProofData {
+        time: at.rfc3339(),
+        outcome: outcome.as_str().to_owned(),
+        has_passed: outcome.has_passed(),
+        text: outcome.to_string(),
+    }
+}
+
 pub(crate) fn problem(problem: &Problem) -> DataProblem {
     DataProblem {
         object: problem.object.clone(),
@@ -88,6 +100,7 @@ fn backup(backup: &BackupStatus) -> BackupData {
         is_unchanged: item.unchanged.is_some() && item.due.is_none(),
         is_running: item.attempt.is_some(),
         next: backup.next.map(Time::rfc3339),
+        proof: backup.item.proof.as_ref().map(proof),
         check: item.check.map(|check| CheckData { time: check.at.rfc3339(), backups: check.backups, damaged: check.damaged }),
         problem: backup.problems.first().map(problem),
     }

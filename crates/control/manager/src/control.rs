@@ -40,6 +40,7 @@ pub(crate) use moving::follow_constraints;
 pub(crate) use network::add as add_network;
 pub(crate) use node::check_old_manager;
 pub(crate) use node::removal as node_removal;
+pub(crate) use restore::scheduled;
 pub(crate) use service::{DecisionError, add as add_service, delete as delete_service, replace_spec};
 pub(crate) use validate::reads_of_files;
 
@@ -168,7 +169,9 @@ pub(crate) async fn answer(shared: &Shared, r: ControlRequest) -> Result<Control
 #[must_use]
 pub fn writes(r: &ControlRequest) -> bool {
     match r {
-        ControlRequest::Backups(request) => matches!(request.goal, BackupGoal::Restore(_) | BackupGoal::Make(_)),
+        ControlRequest::Backups(request) => {
+            matches!(request.goal, BackupGoal::Restore(_) | BackupGoal::Make(_) | BackupGoal::Prove(_))
+        }
         ControlRequest::Deploy { request, .. } => *request != DeployRequest::Get,
         ControlRequest::GetCluster
         | ControlRequest::PageAccess(PageRequest::List)

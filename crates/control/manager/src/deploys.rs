@@ -21,7 +21,7 @@ use self::answers::Baseline;
 pub use self::answers::Prober;
 pub(crate) use self::answers::watch_addresses;
 pub(crate) use self::follow::run;
-pub(crate) use self::restore::{find_backups, run as restore_volumes};
+pub(crate) use self::restore::{await_reading, find_backups, request as backup_request, run as restore_volumes};
 pub(crate) use self::workers::survey as survey_workers;
 use self::writer::BATCH_BYTES;
 pub(crate) use self::writer::Batch;

@@ -13,8 +13,8 @@ use tokio::time::Instant;
 
 use crate::shared::Shared;
 use crate::{
-    alerts, backups, certificates, deploys, expiry, file_copies, histories, ingress, liveness, moving, planner, records,
-    recovery, roles, rotation, scale_sources, standby, underlay, zones,
+    alerts, backups, certificates, deploys, expiry, file_copies, histories, ingress, liveness, moving, planner, proofs,
+    records, recovery, roles, rotation, scale_sources, standby, underlay, zones,
 };
 
 /// First and maximum delay after a failed barrier. For about a millisecond after an election, the new leader does not
@@ -86,6 +86,7 @@ async fn run_loops(shared: &Arc<Shared>) {
         ("moving", moving::run(shared).boxed()),
         ("backups", backups::run(shared).boxed()),
         ("histories", histories::run(shared).boxed()),
+        ("proofs", proofs::run(shared).boxed()),
         (recovery::NAME, recovery::run(shared).boxed()),
         ("standby", standby::run(shared).boxed()),
         ("deploys", deploys::run(shared).boxed()),

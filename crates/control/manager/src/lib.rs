@@ -39,6 +39,7 @@ mod packing;
 mod page_access;
 mod planner;
 mod presence;
+mod proofs;
 mod quorum;
 mod reachability;
 mod reads;

@@ -36,6 +36,7 @@ use skep_types::stored_backup::{BackupInfo, StoredBackup};
 use skep_types::{MoveId, ServiceId, Time};
 use skep_units::text::brief;
 
+use crate::proofs::due_after_backup;
 use crate::{moving, slot, volume};
 pub use history::{HistoryGroup, histories, history_obstacle, is_lost, keeps_history, with_reports};
 pub(crate) use makers::is_maker;
@@ -408,7 +409,18 @@ pub fn finish(store: &Store, service: &Service, id: MoveId, result: &BackupResul
                     let (unchanged, warning) = (item.unchanged, warning(backup));
                     // New damage makes the result of a check obsolete.
                     let check = if backup.damaged_packs == 0 { item.check } else { None };
-                    *item = BackupItem { last, overdue_at, unchanged, warning, check, ..history::after_backup(item, backup) };
+                    let proof_due = due_after_backup(item, backup.size, now).filter(|_due| settings.dump.is_none());
+                    let proof = item.proof.clone();
+                    *item = BackupItem {
+                        last,
+                        overdue_at,
+                        unchanged,
+                        warning,
+                        check,
+                        proof,
+                        proof_due,
+                        ..history::after_backup(item, backup)
+                    };
                     continue;
                 }
                 None => ("its node has not reported it", false),

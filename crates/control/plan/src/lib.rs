@@ -41,6 +41,7 @@ mod layer;
 pub mod moving;
 mod node_down;
 mod placement;
+pub mod proofs;
 pub mod protection;
 mod reaper;
 pub mod rebalance;

@@ -34,6 +34,7 @@ mod repository;
 mod reuse;
 mod seal;
 mod storage;
+mod swarm;
 mod upload;
 mod write;
 
@@ -45,6 +46,7 @@ pub use lost::Losses;
 pub use read::BackupTree;
 pub use repository::{Backup, Remaining, Repository};
 pub use storage::{DirectoryStorage, MAX_OBJECT, Part, Storage};
+pub use swarm::claim_target;
 pub use write::{BackupWriter, Counters, Recording, Source, VerifiedBackup};
 
 use std::io;

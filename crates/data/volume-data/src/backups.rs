@@ -11,6 +11,7 @@ mod locked;
 mod make;
 mod node;
 mod ordered;
+mod previews;
 mod prune;
 mod reading;
 mod restore;
@@ -38,6 +39,7 @@ pub(crate) use history::HistoryTarget;
 use make::{Making, Tree};
 pub(crate) use node::HostedBackups;
 pub(crate) use ordered::OrderedBackups;
+pub(crate) use previews::end_preview;
 pub(crate) use prune::prune;
 pub(crate) use restore::{install, restore};
 use s3::S3Storage;
@@ -106,6 +108,12 @@ fn open(target: &BackupTarget, runtime: Handle) -> io::Result<Arc<dyn Storage>> 
         kind => io::Error::new(kind, format!("open {at}: {e}: mount its file system, or create the directory")),
     };
     Ok(Arc::new(DirectoryStorage::open(Path::new(at)).map_err(fail)?))
+}
+
+/// Fails if the swarm that wants to change a target was replaced. Another node keeps only the backups of its own swarm. Blocks.
+fn claim(storage: &dyn Storage, target: &BackupTarget) -> io::Result<()> {
+    let swarm = target.swarm.filter(|_swarm| !target.location.starts_with(skep_types::backup::NODE));
+    swarm.map_or(Ok(()), |swarm| skep_backup::claim_target(storage, swarm))
 }
 
 /// Returns the key of a volume's backups. An earlier release may have made them with another reading of the same key file.

@@ -230,6 +230,7 @@ impl VolumeMoves {
                 self.histories.flush(&volumes).await;
                 Ok(complete)
             }
+            VolumeAction::EndPreview(stack) => Ok(crate::backups::end_preview(&self.engine, &stack).await?.into()),
             VolumeAction::Release => {
                 self.backups.forget(id);
                 self.hosted.forget(id);

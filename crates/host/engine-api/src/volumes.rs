@@ -66,6 +66,8 @@ pub struct BackupTarget {
     pub former_keys: Vec<Secret>,
     /// Access to the object store.
     pub s3: S3Access,
+    /// The origin of the swarm that writes. `None` if a user names the target.
+    pub swarm: Option<skep_types::OriginId>,
 }
 
 /// Access to an object store with the protocol of Amazon S3.

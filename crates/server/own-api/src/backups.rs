@@ -1,5 +1,8 @@
 //! `volumes/{name}/backup`, `backups…` and `swarm-backups/…`: backups of volumes.
 
+use std::collections::BTreeMap;
+
+use crate::data::ProofData;
 use serde::{Deserialize, Serialize};
 
 /// The request of all calls about backups. Without `Target` and `Kept`, the managers use the scheduled backups.
@@ -54,6 +57,12 @@ pub struct BackupBody {
     /// For the managers' `restore`: the result of `choose`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub backups: Vec<Backup>,
+    /// For the managers' `copy`: the name of each new volume, by that of the original.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub copies: BTreeMap<String, String>,
+    /// For the managers' `copy`: the stack of the preview with which the new volumes end.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub preview: String,
 }
 
 /// Access to a server with the API of S3.
@@ -132,6 +141,9 @@ pub struct BackupWork {
     /// For `files`: the entries of the directory, or the one file.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub files: Vec<BackupFile>,
+    /// For `prove`: the result for each volume of the stack.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub proofs: BTreeMap<String, ProofData>,
     /// Number of older backups, or further files, beyond the limit of a list.
     pub omitted: u64,
 }

@@ -128,6 +128,8 @@ pub struct BackupData {
     pub next: Option<String>,
     /// The latest check that has read all of them.
     pub check: Option<CheckData>,
+    /// The latest proof.
+    pub proof: Option<ProofData>,
     /// Their most serious problem.
     pub problem: Option<DataProblem>,
 }
@@ -155,4 +157,18 @@ pub struct StandbyData {
     pub state: String,
     /// Its most serious problem.
     pub problem: Option<DataProblem>,
+}
+
+/// The result of restoring the last backup of a volume, and starting its service.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ProofData {
+    /// Its start.
+    pub time: String,
+    /// `started`, `restored` (no service was started), `skipped` or `failed`.
+    pub outcome: String,
+    /// True for the first two.
+    pub has_passed: bool,
+    /// The outcome with its cause, for users.
+    pub text: String,
 }

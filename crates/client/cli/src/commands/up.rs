@@ -7,6 +7,7 @@ mod branch;
 mod build;
 mod checks;
 mod commit;
+mod data;
 pub(super) mod down;
 mod files;
 mod hidden;
@@ -55,6 +56,7 @@ use crate::output::{REPORT_FORMAT, begin_report, is_reserved, print, print_json,
 use crate::terminal::confirm;
 
 const FLAGS: &str = "
+    --at string With --with-data: copy the files of this time, such as '10 minutes ago'
     --build bool Build the images (the default)
     --build-here bool Build with Docker or Skep on this computer, and send the missing layers
     -d --detach bool Do not follow the logs (the default)
@@ -66,6 +68,7 @@ const FLAGS: &str = "
     --preview string Deploy a second stack with this name, which ends on its own
     --pull string When to take images from their registry: always, missing (the default) or never
     --wait bool Wait until the services run (the default)
+    --with-data bool Give the preview a copy of the volumes of its stack, and no way to other systems
     --with-external bool Let the preview use external objects, and the files and passwords of its stack
     --with-registry-auth bool Send registry authentication details to Swarm agents
     -y --yes bool Agree to all questions, such as those about removed services or protections";
@@ -84,6 +87,7 @@ pub(super) const UP: Command = Command::new(
     "up -f compose.yaml -f production.yaml shop",
     "up web worker",
     "up --preview pr-42 --for 3d",
+    "up --preview try --with-data --at '1 hour ago'",
     "up --build-here",
     "up --dry-run",
     "up --down",
@@ -115,8 +119,8 @@ async fn carry_out(app: &App, matches: &Matches, report: &mut UpReport) -> Resul
     report.stack.clone_from(&name);
     let info = check_manager(app).await?;
     let existing = address::services(app.client().await?, &name).await?;
-    match preview {
-        Some(_) => preview::check_stack(&name, &existing)?,
+    match &preview {
+        Some(preview) => preview::check_stack(&name, &existing).and_then(|()| preview.check_data(&name, &existing))?,
         None if existing.is_empty() => {
             check_new_name(app, matches, &files).await?;
             ask_about_second_stack(app, matches, &files).await?;
@@ -137,8 +141,12 @@ async fn carry_out(app: &App, matches: &Matches, report: &mut UpReport) -> Resul
     let selected = select::with_dependencies(project, &stack, keys)?;
     builds
         .retain(|build| stack.services.iter().any(|service| selected.contains(&service.name) && service.image == build.image));
-    let mut live = None;
+    let (mut live, mut originals) = (None, BTreeSet::new());
     if let Some(preview) = &preview {
+        if preview.with_data {
+            let all = data::Original::read(app, main).await?.mount_copies(&mut stack, &project.common_paths(), directory)?;
+            originals.extend(all.into_iter().filter(|(service, _)| selected.contains(service)).map(|(_, volume)| volume));
+        }
         let live = live.insert(LiveFiles::find(app, preview, &stack, directory).await?);
         shared.extend(preview.permit(production::shared(app, main, &stack, project, directory, dotenv, live).await?)?);
         if !preview.with_external {
@@ -179,6 +187,9 @@ async fn carry_out(app: &App, matches: &Matches, report: &mut UpReport) -> Resul
         let later = preview.end(app).await?;
         preview::add_labels(&mut stack, later);
         preview.confine(&mut stack);
+        if preview.with_data && !matches.on("dry-run") {
+            preview.copy_data(app, &name, originals, &existing).await?;
+        }
         end = Some(later);
     }
     context.kept = if keys.is_empty() {

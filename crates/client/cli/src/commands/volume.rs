@@ -9,6 +9,7 @@ mod list;
 pub(in crate::commands) mod moving;
 mod old_copies;
 pub(in crate::commands) mod place;
+mod prove;
 pub(in crate::commands) mod restore;
 mod swarm;
 
@@ -173,6 +174,15 @@ pub const GROUP: Command = Command::group(
             |a, m| Box::pin(suggesting(a, m, files::ls(a, m))),
         )
         .with_examples(&["volume files shop_uploads 2027 --at '1 hour ago'"]),
+        Command::new(
+            "prove",
+            "VOLUME",
+            "Restore the last backups of a volume's stack, and start its services on them",
+            Arity::Exactly(1),
+            &[],
+            |a, m| Box::pin(suggesting(a, m, prove::prove(a, m))),
+        )
+        .with_examples(&["volume prove shop_pgdata"]),
         Command::new(
             "restore",
             "[OPTIONS] [VOLUME]",

@@ -36,7 +36,8 @@ pub(crate) fn secret_access(store: &Store, name: &str, to: &str) -> Result<Backu
     if secret.spec.driver.is_some() {
         return Err(format!("label {SECRET}={name}: the secret of a driver cannot be used for backups"));
     }
-    BackupAccess::read(&secret.spec.data.0, to).map_err(|e| format!("label {SECRET}={name}: {e}"))
+    let access = BackupAccess::read(&secret.spec.data.0, to).map_err(|e| format!("label {SECRET}={name}: {e}"))?;
+    Ok(BackupAccess { swarm: Some(skep_plan::recovery::origin(store)), ..access })
 }
 
 /// Returns the node that keeps the backups of a service. `None` if they have another target.

@@ -37,7 +37,7 @@ struct Job {
 }
 
 /// Returns the service that backs up a volume or has this dump, and the node that makes the backups. `flag` names other targets.
-pub(super) fn scheduled(store: &Store, volume: &str, flag: &str) -> Result<(Arc<Service>, Option<NodeId>), ControlError> {
+pub(crate) fn scheduled(store: &Store, volume: &str, flag: &str) -> Result<(Arc<Service>, Option<NodeId>), ControlError> {
     let candidate = |service: &Arc<Service>| {
         let item = service.backup.as_ref()?.items.get(volume);
         let source = backups::sources(store, service, store.options(service.id).backup()?).remove(volume);
@@ -136,9 +136,13 @@ impl Job {
             return Err(refused(format!("{host} is {}: choose another node with --node", node.state.as_str())));
         }
         let mut volumes = vec![volume.clone()];
-        let is_for_all = matches!(request.goal, BackupGoal::Read(Reading::Choose, _) | BackupGoal::Restore(_));
+        let is_for_all =
+            matches!(request.goal, BackupGoal::Read(Reading::Choose | Reading::Copy(_), _) | BackupGoal::Restore(_));
         if let Some(holder) = holder.filter(|_| is_for_all && !request.is_alone) {
             volumes.extend(backups::held_with(store, &ties, holder).into_iter().filter(|name| name != volume));
+        }
+        if let BackupGoal::Read(Reading::Copy(order), _) = &request.goal {
+            volumes.retain(|name| name == volume || order.names.contains_key(name));
         }
         Ok(Self { source, node, holder, volumes, ties })
     }
@@ -180,7 +184,7 @@ impl Job {
             host,
             users: users.collect(),
             report,
-            mark: None,
+            ..BackupAnswer::default()
         }))
     }
 }
@@ -194,6 +198,7 @@ pub(super) async fn answer(shared: &Shared, request: &BackupRequest) -> Result<C
     let store = shared.store();
     match &request.goal {
         BackupGoal::Make(mark) => super::backup_now::answer(shared, request, *mark).await,
+        BackupGoal::Prove(mark) => crate::proofs::answer(shared, &request.volume, *mark).await,
         BackupGoal::Restore(backups) => {
             let job = Job::new(&store, request)?;
             Ok(job.answer(&store, begin(shared, request, backups).await?, VolumeReport::default()))
@@ -210,6 +215,9 @@ pub(super) async fn answer(shared: &Shared, request: &BackupRequest) -> Result<C
                     return Err(refused(
                         "this swarm is a rehearsal, and deletes no backups: use the swarm that makes them".to_owned(),
                     ));
+                }
+                Reading::Copy(_) if let Some(cause) = skep_plan::proofs::obstacle(&store) => {
+                    return Err(refused(format!("copy {}: {cause}", request.volume)));
                 }
                 Reading::ToVolume if job.holder.is_some() => {
                     return Err(refused("a service uses the volume: try again".to_owned()));
@@ -229,8 +237,10 @@ pub(super) async fn answer(shared: &Shared, request: &BackupRequest) -> Result<C
                 }
                 _ => {}
             }
-            let has_time =
-                matches!(reading, Reading::Choose | Reading::ToDirectory(_) | Reading::Files(_) | Reading::Paths { .. });
+            let has_time = matches!(
+                reading,
+                Reading::Choose | Reading::ToDirectory(_) | Reading::Files(_) | Reading::Paths { .. } | Reading::Copy(_)
+            );
             if id.is_none() && request.until.is_some() && has_time {
                 flush_history(shared, &store, request, &job).await;
             }
@@ -248,6 +258,12 @@ pub(super) async fn answer(shared: &Shared, request: &BackupRequest) -> Result<C
                         .is_none_or(|found| found.files.is_some_and(|files| files.stamp.origin.is_related(backup.origin)))
                 };
                 await_report(shared, job.node.id, &backup.volume, is_reported).await?;
+            }
+            if let Reading::Copy(order) = reading {
+                for copy in report.backups.iter().filter_map(|backup| order.names.get(&backup.volume)) {
+                    let has_files = |_: &Store, node: &Node| node.volume(copy).is_none_or(|found| found.files.is_some());
+                    await_report(shared, job.node.id, copy, has_files).await?;
+                }
             }
             Ok(job.answer(&store, id, report))
         }
@@ -348,7 +364,7 @@ async fn read(
             let cause = text.split_once(": ").map_or("", |(_, cause)| cause);
             let is_other = job.volumes.iter().skip(1).any(|other| cause.split([' ', ':', ',', '/']).any(|word| word == other));
             *text = named(text);
-            if is_other {
+            if is_other && !matches!(reading, Some(Reading::Copy(_))) {
                 *text += &format!(". To restore only {}, add --alone", request.volume);
                 report.reason = Some(Reason::OtherVolume);
             }

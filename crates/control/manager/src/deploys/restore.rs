@@ -57,7 +57,7 @@ pub(crate) async fn find_backups(shared: &Shared, store: &Store, stack: &str, go
 }
 
 /// Returns the request that chooses the backups of a volume. If its holder has failed, the services are bound to the next one.
-fn request(volume: &str, selection: &BackupSelection) -> BackupRequest {
+pub(crate) fn request(volume: &str, selection: &BackupSelection) -> BackupRequest {
     BackupRequest {
         volume: volume.to_owned(),
         node: String::new(),
@@ -120,8 +120,12 @@ async fn call(shared: &Shared, request: &BackupRequest, goal: BackupGoal) -> Res
     }
 }
 
-/// Lets a node read backups, and waits for the end.
-async fn read(shared: &Shared, request: &BackupRequest, reading: Reading) -> Result<BackupAnswer, ControlError> {
+/// Lets a node read backups, and waits for the end, which may be a failure.
+pub(crate) async fn await_reading(
+    shared: &Shared,
+    request: &BackupRequest,
+    reading: Reading,
+) -> Result<BackupAnswer, ControlError> {
     let mut answer = call(shared, request, BackupGoal::Read(reading.clone(), None)).await?;
     let request = BackupRequest { node: answer.node.to_string(), ..request.clone() };
     while answer.report.state == OrderState::Working {
@@ -130,6 +134,12 @@ async fn read(shared: &Shared, request: &BackupRequest, reading: Reading) -> Res
     }
     // Without this order, the node forgets the work after an hour.
     let _ = call(shared, &request, BackupGoal::Release(answer.id)).await;
+    Ok(answer)
+}
+
+/// Like [`await_reading`], but a failure is an error.
+async fn read(shared: &Shared, request: &BackupRequest, reading: Reading) -> Result<BackupAnswer, ControlError> {
+    let answer = await_reading(shared, request, reading).await?;
     match answer.report.state {
         OrderState::Failed(text) | OrderState::Impossible(text) => Err(rpc(Code::Conflict, text)),
         OrderState::Working | OrderState::Complete => Ok(answer),

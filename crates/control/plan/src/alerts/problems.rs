@@ -70,7 +70,9 @@ pub fn problems(store: &Store, notices: &Notices, now: Time) -> Vec<Problem> {
     let mut certificates = notices.certificates.clone();
     certificates.extend(super::certificates::problems(store, now));
     let failing = failing_services(store);
-    let services = store.visible_services().filter_map(|service| {
+    // The backups report the result of their proof.
+    let services = store.visible_services().filter(|service| !crate::proofs::is_of_proof(&service.spec.labels));
+    let services = services.filter_map(|service| {
         let (severity, (since, text)) =
             service_problem(store, service, failing.get(service.spec.name.as_str()), certificates.get(&service.id), now)?;
         let text = format!("service {}: {text}", service.spec.name);

@@ -6,6 +6,7 @@ use skep_options::backup::Backup;
 use skep_state::Store;
 use skep_types::backup::BackupItem;
 use skep_types::object::{Node, Service};
+use skep_types::proof::{Proof, ProofOutcome};
 use skep_types::schedule::NextRun;
 use skep_types::{NodeId, ServiceId, Time};
 
@@ -138,7 +139,25 @@ fn of_item(name: &str, item: &BackupItem, rests: bool, now: Time) -> Vec<Problem
     } else if item.last.is_none() {
         problems.push(none_yet(name));
     }
+    problems.extend(of_proof(name, item, now));
     problems
+}
+
+/// Returns the problem that the backups have not shown that they restore.
+fn of_proof(name: &str, item: &BackupItem, now: Time) -> Option<Problem> {
+    let again = format!("skep volume prove {name}");
+    let Some(Proof { at, outcome }) = item.proof.as_ref().filter(|proof| !proof.outcome.has_passed()) else {
+        let late = || Problem::new(name, Reason::Unproved, format!("the proof of the backups of {name} is overdue"));
+        return crate::proofs::is_late(item, now).then(|| late().with_remedy(again));
+    };
+    let has_failed = matches!(outcome, ProofOutcome::Failed(_));
+    let (reason, remedy) = if has_failed {
+        (Reason::ProofFailed, format!("skep volume backup {name}, and then {again}"))
+    } else {
+        (Reason::Unproved, again)
+    };
+    let problem = Problem::new(name, reason, format!("the proof of {name}: {outcome}")).with_remedy(remedy);
+    Some(Problem { since: Some(*at), ..problem.with_alert(has_failed) })
 }
 
 fn none_yet(name: &str) -> Problem {

@@ -38,6 +38,8 @@ pub enum Reason {
     BackupFailed,
     /// The last backup was found damaged or missing.
     BackupUnusable,
+    /// A backup could not be restored in its proof, or its service did not start.
+    ProofFailed,
     /// The last backup is older than two periods.
     BackupOverdue,
     /// The latest changes do not reach the target.
@@ -48,6 +50,8 @@ pub enum Reason {
     NoBackup,
     /// The first backup is not complete.
     FirstBackup,
+    /// The proof could not run, or is late.
+    Unproved,
     /// The last backup has a warning, or earlier ones are damaged.
     BackupWarning,
     /// The target is a directory that may be on the node with the files.
@@ -87,6 +91,7 @@ impl Reason {
             Self::FilesMissing
             | Self::BackupFailed
             | Self::BackupUnusable
+            | Self::ProofFailed
             | Self::BackupOverdue
             | Self::HistoryLate
             | Self::BackupOnHolder
@@ -104,6 +109,8 @@ impl Reason {
             Self::FilesMissing => "files-missing",
             Self::BackupFailed => "backup-failed",
             Self::BackupUnusable => "backup-unusable",
+            Self::ProofFailed => "proof-failed",
+            Self::Unproved => "unproved",
             Self::BackupOverdue => "backup-overdue",
             Self::HistoryLate => "history-late",
             Self::BackupOnHolder => "backup-on-holder",

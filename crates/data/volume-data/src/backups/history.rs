@@ -37,6 +37,7 @@ impl HistoryTarget {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(free) => {
                 let repository = super::repository(storage, volume, &self.target)?;
+                super::claim(&**storage, &self.target)?;
                 let room = repository.history_room()?;
                 free.insert((repository, room))
             }

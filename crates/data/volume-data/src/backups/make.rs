@@ -129,6 +129,7 @@ impl Making {
         }
         let storage = self.node.clone().map_or_else(|| open(&self.target, self.runtime.clone()), Ok)?;
         self.require_expected(&*storage)?;
+        super::claim(&*storage, &self.target)?;
         let mut copies = self.begin(&storage)?;
         self.early_passes(&mut copies)?;
         let (exact, marks) = self.last_pass(&mut copies)?;
@@ -155,6 +156,7 @@ impl Making {
                 recording: marks.get(&tree.name).copied().map(recording).transpose()?,
             };
             verified.push(writer.finish(sender.files(), source)?);
+            self.engine.volumes.keep_stamps(&tree.name, &sender.stamps());
         }
         let published = VerifiedBackup::publish(verified)?;
         let results = self.trees.iter().zip(published).zip(damaged);
@@ -201,7 +203,7 @@ impl Making {
             for pack in writer.damaged_packs() {
                 tracing::warn!(volume = tree.name, pack, "backups: a pack is damaged or missing; storing its blocks again");
             }
-            let mut sender = TreeSender::new(writer.block_size(size));
+            let mut sender = writer.sender(size, self.engine.volumes.stamps(&tree.name).as_ref())?;
             // A pass that writes mapped pages would wait for the end of the hold.
             let watched =
                 files.mounted().filter(|_volume| self.has_history).map(|volume| self.engine.watch_mount(volume, None));

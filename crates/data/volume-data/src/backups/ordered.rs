@@ -51,12 +51,13 @@ impl Drop for Ordered {
 pub(crate) struct OrderedBackups(Mutex<BTreeMap<MoveId, Ordered>>);
 
 pub(super) fn target(location: &str, access: &BackupAccess) -> BackupTarget {
-    let BackupAccess { key, former_keys, endpoint, region, id, secret, token, ca_bundle } = access.clone();
+    let BackupAccess { key, former_keys, endpoint, region, id, secret, token, ca_bundle, swarm } = access.clone();
     BackupTarget {
         location: location.to_owned(),
         key,
         former_keys,
         s3: S3Access { endpoint, region, id, secret, token, ca_bundle },
+        swarm,
     }
 }
 
@@ -164,6 +165,7 @@ impl OrderedBackups {
             let what = match reading {
                 Reading::List | Reading::Check | Reading::Find | Reading::Files(_) => "read the backups of",
                 Reading::Prune => "delete backups of",
+                Reading::Copy(_) => "copy",
                 Reading::Choose | Reading::ToVolume | Reading::ToDirectory(_) | Reading::Paths { .. } => "restore",
             };
             let operation = format!("{what} {} from {}", names.join(", "), source(&order.from, &order.kept));
@@ -171,7 +173,10 @@ impl OrderedBackups {
             let download = download(engine, swarm, id, names, order, &counters)?;
             Ok(async move {
                 let read = until_dropped(counters, move || download.read(&reading)).await;
-                read.unwrap_or_else(|e| VolumeReport::from(OrderState::Failed(failure(&operation, &e).message)))
+                read.unwrap_or_else(|e| {
+                    let state = if skep_backup::is_damage(&e) { OrderState::Impossible } else { OrderState::Failed };
+                    state(failure(&operation, &e).message).into()
+                })
             })
         })
     }

@@ -16,7 +16,9 @@ impl Download {
     /// Deletes the selected backups of the first volume, and returns the others. The newest one of the files in use stays. Blocks.
     pub(super) fn prune(&self) -> io::Result<Vec<BackupInfo>> {
         let name = &self.names[0];
-        let repository = repository(&self.storage()?, name, &self.target)?;
+        let storage = self.storage()?;
+        let repository = repository(&storage, name, &self.target)?;
+        super::claim(&*storage, &self.target)?;
         let origin = self.origins.get(name);
         let in_use = self.origin_in_use(name);
         let all = repository.backups()?;

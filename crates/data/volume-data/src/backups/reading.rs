@@ -109,11 +109,12 @@ impl Download {
             Reading::Paths { paths, directory } if self.kept.is_empty() => {
                 report.backups = vec![self.restore_paths(paths, directory.as_deref().map(Path::new))?];
             }
+            Reading::Copy(order) if self.kept.is_empty() => report.backups = self.to_copies(order)?,
             Reading::ToDirectory(_) => {
                 return Err(io::Error::new(io::ErrorKind::InvalidInput, "a directory needs a backup and an absolute path"));
             }
-            Reading::Files(_) | Reading::Paths { .. } => {
-                return Err(io::Error::new(io::ErrorKind::InvalidInput, "single files come only from a backup"));
+            Reading::Files(_) | Reading::Paths { .. } | Reading::Copy(_) => {
+                return Err(io::Error::new(io::ErrorKind::InvalidInput, "single files and copies come only from a backup"));
             }
         }
         Ok(report)

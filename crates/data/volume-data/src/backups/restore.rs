@@ -7,14 +7,15 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use skep_archive::Directory;
-use skep_archive::pass::TreeReceiver;
+use skep_archive::pass::{SimilarTree, TreeReceiver};
 use skep_backup::{Backup, BackupTree, Counters, Losses, Storage};
 use skep_engine::Engine;
 use skep_engine::error::{Result, conflict, invalid};
 use skep_engine::volumes::replaced::copy_tree;
 use skep_engine_api::{BackupTarget, RestoreOrder};
 use skep_journal::Selection;
-use skep_types::host::Progress;
+use skep_types::container::VolumeInfo;
+use skep_types::host::{MIN_FREE_SPACE, Progress};
 use skep_types::stored_backup::StoredBackup;
 use skep_types::{MoveId, OriginId, Time};
 use tokio::runtime::Handle;
@@ -86,13 +87,13 @@ pub(crate) fn restore(engine: &Arc<Engine>, order: RestoreOrder) -> Result<mpsc:
 /// The files of a backup that are restored, and their selection unless they are all.
 type Part<'a> = (BackupTree, Option<&'a Selection>);
 
-/// Fails if files would fill a disk, which would stop the services that use it.
-fn require_space(dir: &Directory, tree: &BackupTree) -> io::Result<()> {
-    let needed = tree.space().saturating_add(skep_types::host::MIN_FREE_SPACE);
+/// Fails if files would leave less than `spare` bytes on a disk. A full one stops the services that use it.
+fn require_space(dir: &Directory, tree: &BackupTree, spare: u64) -> io::Result<()> {
+    let needed = tree.space().saturating_add(spare);
     let Some(free) = dir.free()?.filter(|free| *free < needed) else { return Ok(()) };
     let (at, [needed, free]) = (dir.path().display(), [needed, free].map(|bytes| bytes / 1_000_000));
     let text = format!(
-        "the files need {needed} MB in {at}, where {free} MB are free: free space, or restore single files with --path"
+        "the files need {needed} MB in {at}, where {free} MB are free: free space, or restore single files with skep volume restore --path"
     );
     Err(io::Error::new(io::ErrorKind::InvalidInput, text))
 }
@@ -107,7 +108,7 @@ pub(super) fn damaged(name: &str, moment: &Moment, losses: &Losses) -> io::Error
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
-fn new_id() -> io::Result<MoveId> {
+pub(super) fn new_id() -> io::Result<MoveId> {
     Ok(MoveId(u128::from_ne_bytes(skep_engine::random().map_err(io::Error::other)?)))
 }
 
@@ -141,7 +142,7 @@ pub(super) struct Download {
     pub(super) directories: BTreeMap<String, String>,
     pub(super) counters: Arc<Counters>,
     total: Arc<OnceLock<u64>>,
-    runtime: Handle,
+    pub(super) runtime: Handle,
 }
 
 impl Download {
@@ -205,9 +206,21 @@ impl Download {
         Ok(chosen)
     }
 
+    /// Fails if files would leave less than `spare` bytes on the disk of the volumes.
+    pub(super) fn require_space(&self, tree: &BackupTree, spare: u64) -> io::Result<()> {
+        require_space(&Directory::of_daemon(&self.engine.config().data_root.join("volumes"))?, tree, spare)
+    }
+
+    /// Lets a restore take the blocks that a volume of this host still has, instead of downloading them.
+    pub(super) fn offer_own_files(&self, name: &str, tree: &mut BackupTree) {
+        let open =
+            |volume: VolumeInfo| SimilarTree::open(&self.engine.volumes.mounts.files(Path::new(&volume.mountpoint))).ok();
+        tree.similar = find(&self.engine, name).ok().and_then(open);
+    }
+
     /// Creates the files of a moment, or a selection of them, in a directory of the daemon.
     pub(super) fn build(&self, name: &str, moment: &Moment, (tree, selection): Part<'_>, at: &Path) -> io::Result<()> {
-        require_space(&Directory::of_daemon(&self.engine.config().data_root.join("volumes"))?, &tree)?;
+        self.require_space(&tree, MIN_FREE_SPACE)?;
         let losses = tree.restore(&mut TreeReceiver::new(at.to_owned()), &self.counters)?;
         if losses.is_empty() {
             return moment.advance(at, selection, &self.counters).map_err(|e| io::Error::new(e.kind(), format!("{name}: {e}")));
@@ -231,12 +244,9 @@ impl Download {
     /// Like [`to_received`](Self::to_received). Also collects the backup of each volume.
     fn receive(&self, id: MoveId, used: &mut BTreeMap<String, Backup>) -> io::Result<Vec<StoredBackup>> {
         let receive = |(name, moment): (&String, Moment)| {
-            self.build(
-                name,
-                &moment,
-                (moment.repository.tree(&moment.backup)?, None),
-                &self.engine.volumes.received(id, name),
-            )?;
+            let mut tree = moment.repository.tree(&moment.backup)?;
+            self.offer_own_files(name, &mut tree);
+            self.build(name, &moment, (tree, None), &self.engine.volumes.received(id, name))?;
             used.insert(name.clone(), moment.backup.clone());
             Ok(moment.stored(name))
         };
@@ -283,7 +293,7 @@ impl Download {
         if !dir.names()?.is_empty() {
             return Err(fail(io::ErrorKind::DirectoryNotEmpty.into()));
         }
-        require_space(&dir, &tree)?;
+        require_space(&dir, &tree, MIN_FREE_SPACE)?;
         let mut files = TreeReceiver::into_empty(dir);
         if !moment.is_backup() {
             // Other users may change the directory, so the history is applied elsewhere.

@@ -9,6 +9,8 @@
 //!
 //! `journal undo COUNT`: restores of a stack to random seconds, and the loss of all hosts.
 //!
+//! `journal large HUNDREDS`: a database of so many hundred megabytes goes back in time.
+//!
 //! `journal history SECONDS`: the cost of a history under `pgbench`.
 //!
 //! `journal restic MEGABYTES`: backups and restores beside those of restic.
@@ -130,11 +132,12 @@ pub(super) fn main(words: &[&str]) -> ExitCode {
         (Some("waits"), Some(rounds), Some(bin)) => waits(&bin, rounds),
         (Some("cuts"), Some(count), Some(bin)) => cuts::run(&bin, count, Duration::from_millis(number(2).unwrap_or(10))),
         (Some("undo"), Some(count), Some(bin)) => undo::restores(&bin, count),
+        (Some("large"), Some(hundreds), Some(bin)) => undo::large(&bin, hundreds),
         (Some("history"), Some(seconds), Some(bin)) => speed::of_history(&bin, seconds),
         (Some("restic"), Some(megabytes), Some(bin)) => restic::compare(&bin, megabytes, &words[2..]),
         _ => {
             eprintln!(
-                "journal: expected speed, far, pages, waits, cuts, undo, history or restic with a number; needs the Debian package postgresql"
+                "journal: expected speed, far, pages, waits, cuts, undo, large, history or restic with a number; needs the Debian package postgresql"
             );
             false
         }

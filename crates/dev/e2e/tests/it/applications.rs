@@ -2,6 +2,7 @@
 
 mod answers;
 mod backups;
+mod copies;
 mod exit_codes;
 mod images;
 mod json;

@@ -1,6 +1,7 @@
 //! Images of Gitea and its database. Like the public images, they set up an empty directory at their first start.
 
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
 use skep_image::ImageBuilder;
 
@@ -61,6 +62,29 @@ fn starting(image: ImageBuilder, directory: &str, script: &str) -> ImageBuilder 
 pub fn postgres(bin: &Path) -> Option<ImageBuilder> {
     let data = "/var/lib/postgresql/data";
     Some(starting(super::postgres(bin)?.env("PGDATA", data), data, &POSTGRES_START.replace("@BIN@", &bin.to_string_lossy())))
+}
+
+/// Like [`postgres`], with the programs of conda-forge in `bin`, which are of a newer version. It also has `psql` and `pg_dump`.
+#[must_use]
+pub fn postgres_of_conda(bin: &Path) -> Option<ImageBuilder> {
+    let (home, data) = (bin.parent()?, "/var/lib/postgresql/data");
+    let programs = ["bin/postgres", "bin/initdb", "bin/psql", "bin/pg_dump", "lib/plpgsql.so", "lib/dict_snowball.so"]
+        .map(|name| home.join(name));
+    let mut files = Vec::from_iter(programs.iter().flat_map(|program| libraries(program)).map(PathBuf::from));
+    files.extend(programs);
+    files.extend(std::fs::read_dir(home.join("share")).ok()?.flatten().map(|entry| entry.path()).filter(|path| path.is_file()));
+    for directory in ["extension", "timezonesets", "tsearch_data"] {
+        super::wordpress::files(&home.join("share").join(directory), &|_| true, &mut files);
+    }
+    // The folder may be below a home directory, which the user of the container could not enter.
+    let place = |path: &Path| match path.strip_prefix(home) {
+        Ok(library) if library.starts_with("bin/..") => Some(Path::new("/opt/lib").join(library.file_name()?)),
+        own => Some(own.map_or_else(|_| path.to_owned(), |own| Path::new("/opt").join(own))),
+    };
+    let places: BTreeMap<PathBuf, &PathBuf> = files.iter().filter_map(|path| Some((place(path)?, path))).collect();
+    let image = places.iter().fold(busybox()?, |image, (at, path)| image.file(&at.to_string_lossy(), bytes(path), 0o755));
+    let image = image.env("PGDATA", data).env("PATH", "/bin:/sbin:/usr/bin:/usr/sbin:/opt/bin").expose("5432/tcp");
+    Some(starting(image, data, &POSTGRES_START.replace("@BIN@", "/opt/bin")))
 }
 
 /// Returns an image of this program on port 3000, with its data in `/data`. It is configured by `GITEA__database__…`. The user `keeper`

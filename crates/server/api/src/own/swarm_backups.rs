@@ -13,7 +13,7 @@ use skep_types::backup::BackupAccess;
 use skep_types::control::{Code, ControlError, ControlRequest, ControlResponse};
 use skep_types::moving::OrderState;
 use skep_types::restore::{BackupAnswer, BackupGoal, BackupRequest, RestoreSource};
-use skep_types::stored_backup::{ListedFile, Reading, StoredBackup};
+use skep_types::stored_backup::{CopyOrder, ListedFile, Reading, StoredBackup};
 use tokio::time::Instant;
 
 use super::request::typed;
@@ -34,7 +34,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 pub(super) fn access(body: &BackupBody) -> BackupAccess {
     let BackupTarget { key, former_keys, s3, .. } = target(body);
     let S3Access { endpoint, region, id, secret, token, ca_bundle } = s3;
-    BackupAccess { key, former_keys, endpoint, region, id, secret, token, ca_bundle }
+    BackupAccess { key, former_keys, endpoint, region, id, secret, token, ca_bundle, swarm: None }
 }
 
 pub(super) fn stored(backup: &StoredBackup) -> Backup {
@@ -81,10 +81,10 @@ pub(super) fn chosen(backups: &[Backup]) -> Handled<Vec<StoredBackup>> {
 
 /// Has a node work on the backups of a volume, on behalf of the managers. Scheduled backups need no key. `work` is `list`,
 /// `check`, `prune`, `choose` (report the backups that a restore would use), `to-volume` (restore a volume that no container
-/// uses), `to-directory`, `files` (list a directory), `paths` (restore single files), `restore` (replace the files of services) or
-/// `make` (a manual backup with the settings of the scheduled ones).
+/// uses), `to-directory`, `files` (list a directory), `paths` (restore single files), `restore` (replace the files of services),
+/// `make` (a manual backup with the settings of the scheduled ones), `copy` (restore into new volumes of a preview) or `prove`.
 ///
-/// - Request: [`BackupBody`]; `{}` for `make`
+/// - Request: [`BackupBody`]; `{}` for `make` and `prove`
 /// - Response: [`BackupWork`] when the node has done the work. `restore` answers at once, and continues as a move
 pub(crate) async fn handle(
     State(app): State<ApiState>,
@@ -105,10 +105,18 @@ pub(crate) async fn handle(
             paths: body.paths.clone(),
             directory: Some(body.directory.clone()).filter(|path| !path.is_empty()),
         }),
+        "copy" => read(Reading::Copy(CopyOrder { names: body.copies.clone(), preview: body.preview.clone(), is_proof: false })),
         "make" => BackupGoal::Make(None),
+        "prove" if body == BackupBody::default() => BackupGoal::Prove(None),
+        "prove" => {
+            return Err(ApiError::invalid(format!("prove {volume}: it takes the last scheduled backups: send no fields")));
+        }
         "restore" => BackupGoal::Restore(chosen(&body.backups)?),
         _ => return Err(ApiError::new(Code::NotFound, "page not found")),
     };
+    if [body.copies.is_empty(), body.preview.is_empty()] != [work != "copy"; 2] {
+        return Err(ApiError::invalid("copy needs Copies and Preview, and no other work takes them"));
+    }
     let most_paths =
         [("files", 1), ("paths", MAX_PATHS)].into_iter().find(|(name, _)| *name == work).map_or(0, |(_, most)| most);
     if body.paths.len() > most_paths {
@@ -125,7 +133,7 @@ pub(crate) async fn handle(
         repin: body.repin,
         goal,
     };
-    let BackupAnswer { id, node, host, users, report, .. } = complete(&app, request).await?;
+    let BackupAnswer { id, node, host, users, report, proofs, .. } = complete(&app, request).await?;
     let out = BackupWork {
         id: id.to_string(),
         node_id: node.to_string(),
@@ -133,6 +141,7 @@ pub(crate) async fn handle(
         services: users.into_iter().map(|(name, has_task)| VolumeUser { name, has_task }).collect(),
         backups: report.listed.iter().map(shown).chain(report.backups.iter().map(stored)).collect(),
         files: report.files.into_iter().map(file).collect(),
+        proofs: proofs.iter().map(|(volume, proof)| (volume.clone(), skep_explain::data::proof(proof))).collect(),
         omitted: report.omitted,
     };
     Ok(Json(out).into_response())
@@ -167,7 +176,7 @@ async fn complete(app: &ApiState, mut request: BackupRequest) -> Handled<BackupA
             (*id, request.node) = (Some(answer.id), answer.node.to_string());
             Some(Release(app.clone(), BackupRequest { goal: BackupGoal::Release(answer.id), ..request.clone() }))
         }
-        BackupGoal::Make(_) => None,
+        BackupGoal::Make(_) | BackupGoal::Prove(_) => None,
         BackupGoal::Release(_) | BackupGoal::Restore(_) => return Ok(answer),
     };
     let (mut interval, mut answered) = (POLL.first, Instant::now());
@@ -179,7 +188,7 @@ async fn complete(app: &ApiState, mut request: BackupRequest) -> Handled<BackupA
             }
             OrderState::Working => tokio::time::sleep(interval).await,
         }
-        if let BackupGoal::Make(mark) = &mut request.goal {
+        if let BackupGoal::Make(mark) | BackupGoal::Prove(mark) = &mut request.goal {
             *mark = answer.mark;
         }
         interval = POLL.after(interval);

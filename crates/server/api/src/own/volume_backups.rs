@@ -19,6 +19,7 @@ pub(crate) fn target(body: &BackupBody) -> BackupTarget {
         key: Secret(body.key.clone()),
         former_keys: body.former_keys.iter().cloned().map(Secret).collect(),
         s3: S3Access { endpoint, region, id, secret: Secret(secret), token: Secret(token), ca_bundle },
+        swarm: None,
     }
 }
 

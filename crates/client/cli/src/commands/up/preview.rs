@@ -10,16 +10,18 @@ use serde_json::{Value, json};
 use skep_compose::{PREVIEW_FILE, Project, ServiceBuild, Stack};
 use skep_options::USERNS;
 use skep_own_api::volumes::{NodeVolume, RemainingVolumes};
-use skep_types::host_access::CONFINED_LABEL;
+use skep_types::host_access::{CONFINED_LABEL, ISOLATED_LABEL};
+use skep_types::stack_key::is_preview;
 use skep_types::volume::PREVIEW_LABEL;
 use skep_units::date::{Moment, parse, span, split};
 
 use super::branch::Branch;
-use super::text;
+use super::{data, text};
 use crate::app::{App, Failure};
 use crate::client::query;
 use crate::commands::stack::plan::{EXPIRES, NAMESPACE};
 use crate::commands::stack::source;
+use crate::commands::volume::restore::until;
 use crate::grammar::Matches;
 use crate::options::filter;
 use crate::output::warn;
@@ -47,6 +49,9 @@ pub(super) struct PreviewRequest {
     pub(super) name: String,
     lifetime: Duration,
     pub(super) with_external: bool,
+    pub(super) with_data: bool,
+    /// The time of the data in seconds since 1970, unless they are the present ones.
+    at: Option<u64>,
 }
 
 /// Reads a duration that may be in days, such as `3d`.
@@ -55,6 +60,12 @@ fn lifetime(text: &str) -> Result<Duration, Failure> {
     let max = Duration::from_secs(MAX_DAYS * 24 * 3600);
     read.filter(|read| !read.is_zero() && *read <= max)
         .ok_or_else(|| Failure::new(format!("invalid --for {text:?}: use a duration up to {MAX_DAYS} days, such as 12h or 3d")))
+}
+
+/// Returns the time of a manager.
+async fn now(app: &App) -> Result<Moment, Failure> {
+    let info = app.client().await?.call("GET", "/info", None).await?;
+    parse(text(&info["SystemTime"])).ok_or_else(|| Failure::new("the manager does not report its time"))
 }
 
 /// Checks the name of a preview, which becomes a part of host names.
@@ -73,7 +84,10 @@ impl PreviewRequest {
     /// Reads the options. `None` without `--preview`.
     pub(super) fn read(matches: &Matches) -> Result<Option<Self>, Failure> {
         let Some(name) = matches.text("preview") else {
-            return match ["for", "with-external"].into_iter().find(|flag| matches.has(flag) && matches.given(flag)) {
+            return match ["for", "with-external", "with-data", "at"]
+                .into_iter()
+                .find(|flag| matches.has(flag) && matches.given(flag))
+            {
                 Some(flag) => Err(Failure::new(format!("--{flag} needs --preview NAME"))),
                 None => Ok(None),
             };
@@ -82,11 +96,47 @@ impl PreviewRequest {
         // `down` does not have these options.
         let is_given = |flag| matches.has(flag) && matches.given(flag);
         let lifetime = if is_given("for") { lifetime(matches.text_or_empty("for"))? } else { DEFAULT_LIFETIME };
-        Ok(Some(Self {
-            name: name.to_owned(),
-            lifetime,
-            with_external: is_given("with-external") && matches.on("with-external"),
-        }))
+        let [with_external, with_data] = ["with-external", "with-data"].map(|flag| is_given(flag) && matches.on(flag));
+        let at = is_given("at").then(|| until("at", matches.text_or_empty("at"))).transpose()?;
+        if at.is_some() && !with_data {
+            return Err(Failure::new("--at needs --with-data"));
+        }
+        if with_data && is_preview(name) {
+            let cause = "the keys of pipelines can deploy a preview with such a name, and would get the data";
+            return Err(Failure::new(format!("{name} cannot have data: {cause}. Choose another name, such as try")));
+        }
+        Ok(Some(Self { name: name.to_owned(), lifetime, with_external, with_data, at }))
+    }
+
+    /// Fails if the options do not fit the services that the preview has. Only some of them might get or lose their isolation.
+    pub(super) fn check_data(&self, stack: &str, services: &[Value]) -> Result<(), Failure> {
+        let has_data = services.iter().any(|service| service["Spec"]["Labels"][data::LABEL].is_string());
+        let cause = match (has_data, self.with_data) {
+            (true, false) => "has data: add --with-data, or",
+            (false, true) if !services.is_empty() => "has no data: choose another name, or",
+            (true, true) if self.at.is_some() => "has its data already: leave out --at, or",
+            _ => return Ok(()),
+        };
+        Err(Failure::new(format!("the preview {stack} {cause} first remove it with skep preview rm {stack}")))
+    }
+
+    /// Creates the copies that the `services` of the preview do not have yet.
+    pub(super) async fn copy_data(
+        &self,
+        app: &App,
+        stack: &str,
+        mut volumes: BTreeSet<String>,
+        services: &[Value],
+    ) -> Result<(), Failure> {
+        let known = data::copied(stack, services);
+        volumes.retain(|name| !known.contains(name));
+        // Volumes on several nodes are copied one after the other, and must be of one time.
+        let now = Duration::from_nanos(u64::try_from(now(app).await?).unwrap_or(0));
+        let until = self.at.unwrap_or(now.as_secs() + 1);
+        if self.at.is_none() && !volumes.is_empty() {
+            tokio::time::sleep(Duration::from_secs(until).saturating_sub(now)).await;
+        }
+        data::copy(app, stack, volumes, until, services.is_empty()).await
     }
 
     /// Returns the name of the preview's stack.
@@ -101,32 +151,47 @@ impl PreviewRequest {
 
     /// Returns the objects that the preview shares with the main stack. Fails with their remedies unless the user permits that.
     pub(super) fn permit(&self, shared: Vec<(String, String)>) -> Result<Vec<String>, Failure> {
-        if self.with_external || shared.is_empty() {
+        // A copy of a database has the passwords of the original.
+        if self.with_external || self.with_data || shared.is_empty() {
             return Ok(shared.into_iter().map(|(object, _)| object).collect());
         }
         let line = |(object, remedy)| format!("a preview must not use {object}: {remedy}, or use --with-external");
         Err(Failure::new(shared.into_iter().map(line).collect::<Vec<_>>().join("\n")))
     }
 
-    /// Lets the managers refuse each setting that reaches a node.
+    /// Lets the managers refuse each setting that reaches a node, and keeps copies of real data from other systems.
     pub(super) fn confine(&self, stack: &mut Stack) {
-        if !self.with_external {
-            stack.services.iter_mut().for_each(|service| service.body["Labels"][CONFINED_LABEL] = json!("true"));
+        for service in &mut stack.services {
+            if !self.with_external || self.with_data {
+                service.body["Labels"][CONFINED_LABEL] = json!("true");
+            }
+            if self.with_data {
+                service.body["Labels"][data::LABEL] = json!("true");
+            }
+            if self.with_data && !self.with_external {
+                service.body["TaskTemplate"]["ContainerSpec"]["Labels"][ISOLATED_LABEL] = json!("true");
+            }
         }
     }
 
     /// Returns the end of a preview that is deployed now, according to a manager's clock.
     pub(super) async fn end(&self, app: &App) -> Result<Moment, Failure> {
-        let info = app.client().await?.call("GET", "/info", None).await?;
-        let now = parse(text(&info["SystemTime"])).ok_or_else(|| Failure::new("the manager does not report its time"))?;
-        Ok(now + Moment::try_from(self.lifetime.as_nanos()).unwrap_or(Moment::MAX / 2))
+        Ok(now(app).await? + Moment::try_from(self.lifetime.as_nanos()).unwrap_or(Moment::MAX / 2))
     }
 
     /// Describes the end. `program` is the command with its context.
     pub(super) fn summary(&self, stack: &str, end: Moment, program: &str) -> String {
         let (date, time, _) = split(end);
         let left = span(i128::try_from(self.lifetime.as_nanos()).unwrap_or(0)).to_lowercase();
-        format!("Preview {stack} ends in {left}, at {date} {time} UTC. To end it now: {program} down --preview {}\n", self.name)
+        let closed = if self.with_data && !self.with_external {
+            "It opens no connections to other systems, and starts no scheduled jobs.\n"
+        } else {
+            ""
+        };
+        format!(
+            "{closed}Preview {stack} ends in {left}, at {date} {time} UTC. To end it now: {program} down --preview {}\n",
+            self.name
+        )
     }
 }
 
@@ -294,6 +359,8 @@ mod tests {
         for bad in ["31d", "0s", "3", "d", "-1h", "99999999999999999999d"] {
             assert!(request(&format!("--preview a --for={bad}")).unwrap_err().contains("such as 12h or 3d"), "{bad}");
         }
+        assert_eq!(request("--preview a --at 2027-01-01T00:00:00Z").unwrap_err(), "--at needs --with-data");
+        assert!(request("--preview pr-7 --with-data").unwrap_err().contains("keys of pipelines"));
         assert_eq!(request("--for 1h").unwrap_err(), "--for needs --preview NAME");
         assert!(request("--preview Feature/Login").unwrap_err().ends_with("such as feature-login"));
         assert!(request("--preview=-").unwrap_err().ends_with("such as pr-42"));

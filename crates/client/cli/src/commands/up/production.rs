@@ -43,7 +43,7 @@ impl LiveFiles {
     /// Finds those that a preview does not get.
     pub(super) async fn find(app: &App, preview: &PreviewRequest, stack: &Stack, directory: &Path) -> Result<Self, Failure> {
         let mut written = Vec::new();
-        if !preview.with_external && send::is_on_node(app, directory).await? {
+        if (!preview.with_external || preview.with_data) && send::is_on_node(app, directory).await? {
             let volumes: Vec<SwarmVolume> = app.unversioned().get_as("/skep/v1/swarm-volumes").await?;
             let own = binds(stack).filter(|mount| mount["ReadOnly"] != true).map(|mount| text(&mount["Source"]));
             let all = own.chain(volumes.iter().filter_map(|volume| volume.directory.as_deref()));

@@ -69,6 +69,59 @@ fn await_histories(bed: &Testbed) {
     });
 }
 
+/// Deploys the shop from a new directory.
+fn deploy(bed: &Testbed, bin: &Path, shop: &str) {
+    let system =
+        ["/lib", "/lib64", "/usr"].into_iter().filter(|dir| Path::new(dir).exists()).map(|dir| format!("\"{dir}:{dir}:ro\","));
+    let file = COMPOSE.replace("BIN", &bin.display().to_string()).replace("SYSTEM", &system.collect::<String>());
+    let written =
+        std::fs::create_dir_all(format!("{shop}/data")).and_then(|()| std::fs::write(format!("{shop}/compose.yaml"), file));
+    written.unwrap_or_else(|e| panic!("{e}"));
+    let _ = bed.sh("manager", &format!("cd {shop} && skep up --yes")).ok();
+    let _ = in_app(bed, "manager", SCHEMA, 0).ok();
+}
+
+/// A database of some hundred megabytes on a single server goes back by as many transactions as 20 a second give in ten minutes.
+pub(super) fn large(bin: &Path, hundreds: u64) -> bool {
+    const PROBE: &str =
+        "while [ ! -e /tmp/end ]; do psql -c '' postgres 2>/dev/null && /usr/bin/date +%s.%N; sleep 0.05; done; rm /tmp/end";
+    let bed = Testbed::swarm_with_defaults(1, 1);
+    load_busybox(&bed);
+    deploy(&bed, bin, &bed.disk().join("shop").display().to_string());
+    let app = |script: &str| in_app(&bed, "manager", script, hundreds).ok();
+    let sum = || {
+        app("until psql -Atc 'SELECT sum(bbalance), count(*) FROM pgbench_branches' postgres; do sleep 0.2; done 2>/dev/null")
+    };
+    let timed = |line: &str| {
+        let began = Instant::now();
+        let _ = bed.sh("manager", line).ok();
+        began.elapsed().as_secs_f64()
+    };
+    app("pgbench -iq -I dtGp -s $(($1 * 20 / 3)) postgres 2>&1 && psql -c CHECKPOINT postgres");
+    let store = ObjectStore::start(&bed);
+    store.protect(&bed);
+    timed("skep volume backup shop_pg");
+    await_histories(&bed);
+    app("pgbench -n -c 4 -t $(($1 * 3)) postgres");
+    let (expected, at) = (sum(), bed.sh("manager", "sleep 1; date -u +%FT%TZ; sleep 1").ok());
+    app("pgbench -n -c 4 -t $(($1 * 30)) postgres");
+    let size = app("psql -Atc \"SELECT pg_size_pretty(pg_database_size('postgres'))\" postgres");
+    println!("| Database of {size} | Time, s | Longest outage, s |\n|---|---|---|");
+    let download = format!("skep volume restore shop_pg --at {at} --to {}/copy", bed.disk().display());
+    println!("| full download | {:.1} | |", timed(&download));
+    timed(&format!("rm -r {}/copy; sync", bed.disk().display()));
+    let (time, answers) = std::thread::scope(|scope| {
+        let probe = scope.spawn(|| app(PROBE));
+        let time = timed(&format!("skep volume restore --yes --at {at} shop_pg"));
+        sum();
+        app("sleep 0.5; touch /tmp/end");
+        (time, probe.join().unwrap_or_default())
+    });
+    let answers = Vec::from_iter(answers.lines().filter_map(|line| line.parse::<f64>().ok()));
+    println!("| `volume restore` | {time:.1} | {:.1} |", answers.array_windows().map(|[a, b]| b - a).fold(0.0, f64::max));
+    sum() == expected
+}
+
 pub(super) fn restores(bin: &Path, count: u64) -> bool {
     // The fourth host replaces the others in the end.
     let bed = Testbed::swarm_with_defaults(4, 1);
@@ -76,15 +129,10 @@ pub(super) fn restores(bin: &Path, count: u64) -> bool {
     let _ = bed.sh("worker3", "skep swarm leave").ok();
     // Directories below `/run` become no volumes.
     let shop = bed.disk().join("shop").display().to_string();
-    let _ = bed.sh("manager", &format!("skep node rm --force worker3; mkdir -p {shop}/data")).ok();
+    let _ = bed.sh("manager", "skep node rm --force worker3").ok();
     let store = ObjectStore::start(&bed);
     store.protect(&bed);
-    let system =
-        ["/lib", "/lib64", "/usr"].into_iter().filter(|dir| Path::new(dir).exists()).map(|dir| format!("\"{dir}:{dir}:ro\","));
-    let file = COMPOSE.replace("BIN", &bin.display().to_string()).replace("SYSTEM", &system.collect::<String>());
-    std::fs::write(format!("{shop}/compose.yaml"), file).unwrap_or_else(|e| panic!("{e}"));
-    let _ = bed.sh("manager", &format!("cd {shop} && skep up --yes")).ok();
-    let _ = in_app(&bed, "manager", SCHEMA, 0).ok();
+    deploy(&bed, bin, &shop);
     await_histories(&bed);
     let taken = std::thread::scope(|scope| {
         scope.spawn(|| {

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use skep_e2e::testbed::Testbed;
 use skep_e2e::{Run, that, wait};
+use skep_testkit::registry::Registry;
 use skep_testkit::skip;
 
 use super::Project;
@@ -127,6 +128,45 @@ fn target_and_key_file_bring_everything_back_and_a_rehearsal_writes_nothing() {
     await_page("worker1", "first");
     let after = tree(&target);
     assert!(before.keys().filter(|path| path.to_string_lossy().contains("/backups/")).all(|path| after.contains_key(path)));
+}
+
+#[test]
+fn recovery_needs_no_registry_brings_the_keys_back_and_stops_the_former_swarm() {
+    needs!();
+    let bed = Testbed::bare_with(2, |place| vec!["--insecure-registry".to_owned(), format!("{}:5000", place.machine())]);
+    let _ = bed.d("manager", &format!("swarm init --advertise-addr {}", bed.address("manager"))).ok();
+    let address = format!("{}:5000", bed.playground.place.machine());
+    let start = |name| Registry::start(&bed.playground.place.data.join(name), address.parse().expect("an address"));
+    let Some(registry) = start("registry") else { return skip("needs docker-registry") };
+    bed.load_on("manager", skep_testkit::images::archive(&skep_testkit::images::busybox().expect("busybox"), "busybox:1.28"));
+    let empty = bed.playground.place.data.join("empty");
+    let shop = Project { directory: bed.disk().join("shop"), bed };
+    shop.write("app/Dockerfile", "FROM busybox:1.28\nENV VENDOR=1");
+    let id = shop.skep(&format!("build -q -t {address}/db app")).ok();
+    let _ = (shop.skep(&format!("push {address}/db")).ok(), shop.skep(&format!("image rm {id}")).ok(), shop.protect());
+    let db = format!("{{<<: *idle, image: '{address}/db', pull_policy: missing, volumes: ['data:/d']}}");
+    let _ = shop.up(&format!("services: {{db: {db}}}\nvolumes: {{data: {{}}}}"), "").ok();
+    let key = shop.directory.join("pipeline").display().to_string();
+    let _ = shop
+        .bed
+        .sh("manager", &format!("ssh-keygen -qt ed25519 -N '' -C pipeline -f {key} && skep stack key add shop {key}.pub"))
+        .ok();
+    let _ = (shop.inside("shop_db", "echo orders > /d/rows").ok(), shop.skep("volume backup shop_data").ok());
+    shop.await_target("manager");
+    drop(registry);
+    let _registry = Registry::start(&empty, address.parse().expect("an address"));
+    shop.bed.power_off("manager");
+
+    let new = |line: &str| shop.bed.sh("worker1", line);
+    let _ = new(&format!("skep recover --key {}/skep-recovery.key --replace --yes", shop.directory.display())).ok();
+    assert_eq!(new("skep service exec shop_db sh -c 'echo $VENDOR $(cat /d/rows)'").ok(), "1 orders");
+    assert!(new("skep stack key ls").ok().contains("pipeline"));
+    shop.await_target("worker1");
+
+    shop.bed.power_on("manager");
+    wait("the former swarm", || that(shop.inside("shop_db", "echo stale > /d/rows").code == 0, "no task"));
+    shop.skep("volume backup shop_data").fails("has replaced this swarm");
+    let _ = new("skep volume backup shop_data").ok();
 }
 
 #[test]
