@@ -68,7 +68,12 @@ pub fn obstacle(store: &Store) -> Option<String> {
 #[must_use]
 pub fn next(store: &Store) -> Option<(Time, ServiceId)> {
     let due = |service: &Arc<Service>| {
-        Some((service.backup.as_ref()?.items.values().filter_map(|item| item.proof_due).min()?, service.id))
+        let due = service.backup.as_ref()?.items.values().filter_map(|item| item.proof_due).min()?;
+        // The volumes of a stack are backed up one after the other, and one proof covers them all.
+        let mut items =
+            members(store, service).into_iter().flat_map(|member| &member.backup).flat_map(|state| state.items.values());
+        let waits = items.any(|item| item.due.is_some() && item.failure.is_none());
+        Some((if waits { due.after(FIRST) } else { due }, service.id))
     };
     store.services_with(ServiceTag::Backups).filter_map(due).min().filter(|_due| obstacle(store).is_none())
 }
@@ -106,9 +111,14 @@ pub fn with_results(service: &Service, results: &BTreeMap<String, ProofOutcome>,
         if let Some(ProofOutcome::Restored(cause) | ProofOutcome::Skipped(cause) | ProofOutcome::Failed(cause)) = &mut outcome {
             *cause = brief(cause, MAX_CAUSE);
         }
-        // A user who has asked for a proof since then wants one of the backups at that time.
-        item.proof_due.take_if(|due| *due <= at);
+        let has_last = outcome.is_some() && item.last.is_some_and(|last| last.at <= at);
+        item.proof_due.take_if(|due| *due <= at || has_last);
         if let Some(outcome) = outcome {
+            // An election or a busy node may have been the cause.
+            let is_skipped = |outcome: &ProofOutcome| matches!(outcome, ProofOutcome::Skipped(_));
+            if is_skipped(&outcome) && !item.proof.as_ref().is_some_and(|proof| is_skipped(&proof.outcome)) {
+                item.proof_due.get_or_insert(at.after(AGAIN));
+            }
             // Otherwise, a stopped service would get no further backup.
             item.unchanged.take_if(|_generation| !outcome.has_passed());
             item.proof = Some(Proof { at, outcome });

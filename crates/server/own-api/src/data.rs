@@ -36,7 +36,8 @@ pub struct DataProblem {
     /// Name of the volume, backup or task, or the path of a mount.
     pub object: String,
     /// `holder-away`, `files-missing`, `no-backup`, `first-backup`, `backup-failed`, `backup-unusable`, `backup-overdue`,
-    /// `history-late`, `backup-on-holder`, `backup-unconfirmed`, `backup-warning`, `no-standby`, `standby-failed`, `standby-late`,
+    /// `proof-failed`, `unproved`, `history-late`, `backup-on-holder`, `backup-unconfirmed`, `backup-warning`,
+    /// `no-standby`, `standby-failed`, `standby-late`,
     /// `standby-outdated`, `standby-periodic`, `standby-closed`, `standby-unfit`, `standby-blocked`, `directory-changed`, `bind-mount`,
     /// `anonymous-volume` or `volume-per-node`.
     pub reason: String,

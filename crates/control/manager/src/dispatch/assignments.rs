@@ -144,7 +144,11 @@ fn assignment(store: &Store, t: &Task) -> Option<Assignment> {
 
 /// True if another task of the same revision runs, or has run in the same slot, or in the swarm that this one brings back.
 fn has_run(store: &Store, task: &Task) -> bool {
-    if skep_plan::recovery::is_recovering(store) {
+    let stack = store.service(task.service).and_then(|service| service.spec.labels.get(skep_types::history::STACK_LABEL));
+    // A key must not get the private image of another stack by naming its digest, so ordinary deploys do not count.
+    let returns =
+        stack.and_then(|stack| store.deploy(stack)).is_some_and(|deploy| deploy.is_rollback && !deploy.record.state.is_final());
+    if returns && skep_plan::recovery::is_recovering(store) {
         return true;
     }
     let running = store.desired_tasks(task.service, task.revision, Time(i64::MIN)..=Time(i64::MAX - 1));

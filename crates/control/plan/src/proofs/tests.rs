@@ -51,3 +51,16 @@ fn copy_of_a_service_has_nothing_of_the_production() {
     assert_eq!(trial.judge(&store, None, "uploads"), ProofOutcome::Restored(cause));
     assert!(!trial.judge(&store, None, "rows").has_passed());
 }
+
+#[test]
+fn proof_that_could_not_run_is_repeated_once() {
+    let item = BackupItem { proof_due: Some(Time(1)), ..BackupItem::default() };
+    let state = skep_types::backup::BackupSchedule { items: [("pg".to_owned(), item)].into(), ..Default::default() };
+    let mut service = Service { backup: Some(Box::new(state)), ..Service::new(ServiceId(1), ServiceSpec::default(), Time(0)) };
+    let results = [("pg".to_owned(), ProofOutcome::Skipped("no leader".to_owned()))].into();
+    let due = [1, 2].map(|hours| {
+        service = with_results(&service, &results, Time(hours * HOUR)).expect("a change");
+        service.backup.as_ref().and_then(|state| state.items["pg"].proof_due)
+    });
+    assert_eq!(due, [Some(Time(2 * HOUR)), None]);
+}
