@@ -12,8 +12,10 @@ use crate::spec::{HostSettings, MountKind, TaskSpec};
 /// Label of a service that must not reach its node. `skep up` gives it to previews.
 pub const CONFINED_LABEL: &str = "com.skep.confined";
 
-/// Label of a container with a copy of real data: it opens no connection beyond its overlay networks, and no schedule starts it.
+/// Label of a container with a copy of real data: it opens no connection beyond its overlay networks.
 pub const ISOLATED_LABEL: &str = "com.skep.isolated";
+/// Label of the services of a preview with data. No option lets them reach their node.
+pub const DATA_LABEL: &str = "com.skep.up.data";
 
 /// Kernel parameters of which each container has its own.
 const OWN_SYSCTLS: [&str; 6] = ["net.", "fs.mqueue.", "kernel.shm", "kernel.msg", "kernel.sem", "kernel.domainname"];

@@ -396,6 +396,8 @@ pub enum RestoreEffect {
     Apart,
     /// The files of this volume are older than the deploy that is undone.
     LacksHistory,
+    /// The volume has no history, and its files are at this path of the user.
+    OwnFiles(String),
     /// The version of their time is no longer listed.
     UnknownVersion,
     /// The stack returns to the version with this number and time.

@@ -77,6 +77,17 @@ impl Project {
         Ok(shared.into_iter().map(|(_, object)| object).collect())
     }
 
+    /// Returns the name that each volume has in a stack, by its key. Those that are external or have options are left out.
+    #[must_use]
+    pub fn volume_names(&self, stack: &str) -> BTreeMap<String, String> {
+        let volumes = self.root.get("volumes").into_iter().flat_map(YamlNode::entries).map(|(key, volume)| (key, &volume.node));
+        let own = volumes.filter(|(_, volume)| !volume.is_true("external") && volume.get("driver_opts").is_none());
+        let name = |key: &String, volume: &YamlNode| {
+            volume.get("name").and_then(YamlNode::scalar).unwrap_or_else(|| format!("{stack}_{key}"))
+        };
+        own.map(|(key, volume)| (key.clone(), name(key, volume))).collect()
+    }
+
     /// Returns the project's paths that a preview would get as mounts and configs, just as the first stack does. Those that
     /// [`PREVIEW_FILE`] names are meant for previews.
     #[must_use]

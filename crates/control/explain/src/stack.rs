@@ -105,12 +105,16 @@ fn restore_effect(name: &str, effect: &RestoreEffect) -> String {
         }
         RestoreEffect::UndoesMigration => format!("{name} has run after that time, so the next deploy runs it again"),
         RestoreEffect::OtherVersions => {
-            "WARNING: some of these backups are from after a later deploy. --at chooses earlier ones".to_owned()
+            "WARNING: a deploy lies between the times of these files. --at chooses earlier ones".to_owned()
         }
         RestoreEffect::Apart => "WARNING: these backups are more than an hour apart. --at chooses earlier ones".to_owned(),
         RestoreEffect::LacksHistory => {
             format!("WARNING: {name} has no history up to the deploy, so it also loses changes from before it")
         }
+        RestoreEffect::OwnFiles(path) => format!(
+            "WARNING: {name} is {path}, which has no history. All changes since its backup are put aside, also your own edits, and only \
+             skep volume restore --kept brings them back"
+        ),
         RestoreEffect::UnknownVersion => {
             "WARNING: the version of that time is no longer listed, so the present one gets the files".to_owned()
         }

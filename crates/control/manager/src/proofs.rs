@@ -177,7 +177,9 @@ async fn remove(shared: &Shared) -> Result<(), ControlError> {
 /// Answers a user's request for a proof or, with a mark, the question for its result.
 pub(crate) async fn answer(shared: &Shared, volume: &str, mark: Option<BackupMark>) -> Result<ControlResponse, ControlError> {
     let store = shared.store();
-    let (service, _) = scheduled(&store, volume, "--from")?;
+    let none =
+        |_| refused(format!("prove {volume}: no service has scheduled backups of its files: see skep volume ls --swarm"));
+    let (service, _) = scheduled(&store, volume, "").map_err(none)?;
     let members = proofs::members(&store, &service);
     let copies = proofs::copies(&store, &members);
     let missing = || format!("it has no backup of its files: make one with skep volume backup {volume}");

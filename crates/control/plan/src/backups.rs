@@ -394,6 +394,15 @@ pub fn finish(store: &Store, service: &Service, id: MoveId, result: &BackupResul
     let failures = item.failures + 1;
     let mut names = std::mem::take(&mut item.together);
     names.push(name.clone());
+    let is_replaced = |name: &String| {
+        is_being_replaced(store, name)
+            || store.volume(name).is_some_and(|record| record.since > attempt.since && record.since <= now)
+    };
+    if matches!(result, BackupResult::Failed(_)) && names.iter().any(is_replaced) {
+        // Nothing is wrong with the backups, and the new files have no history until the next attempt.
+        state.items.iter_mut().filter(|(name, _)| names.contains(name)).for_each(|(_, item)| item.unchanged = None);
+        return Some(Service { backup: Some(state), ..service.clone() });
+    }
     if matches!(result, BackupResult::Complete(_))
         && let Some(at) = repeat_at(store, service, settings, name, attempt.since)
         && state.next.is_none_or(|next| at < next.at)

@@ -160,11 +160,7 @@ pub(crate) fn start(draft: &mut Draft<'_>, old: Arc<Service>) -> Arc<Service> {
         let is_failing = schedule.active().is_some() && is_failing(&draft.tables, &old, now);
         let mut job = Job { service: Service::clone(&old), schedule, overlap: settings.overlap, is_failing, now };
         match &settings.trigger {
-            _ if crate::recovery::is_rehearsal(&draft.tables)
-                || old.spec.task.container.labels.contains_key(skep_types::host_access::ISOLATED_LABEL) =>
-            {
-                plan_next(&mut job.schedule, &settings, now)
-            }
+            _ if crate::recovery::is_rehearsal(&draft.tables) => plan_next(&mut job.schedule, &settings, now),
             Trigger::Times(times) => job.check_times(times, &settings),
             Trigger::After(names) if !settings.is_paused => job.check_dependencies(draft, names),
             Trigger::After(_) => {}

@@ -132,6 +132,8 @@ async fn carry_out(app: &App, matches: &Matches, report: &mut UpReport) -> Resul
     if let Some(policy) = matches.text("pull") {
         project.set_pull_policy(policy);
     }
+    let has_data = preview.as_ref().is_some_and(|preview| preview.with_data);
+    let original = if has_data { Some(data::Original::read(app, main, project).await?) } else { None };
     let mut shared = preview.as_ref().map(|preview| preview.change(project, main)).transpose()?.unwrap_or_default();
     let mut builds = project.take_builds(&name, directory)?;
     let mut stack = match &preview {
@@ -141,12 +143,10 @@ async fn carry_out(app: &App, matches: &Matches, report: &mut UpReport) -> Resul
     let selected = select::with_dependencies(project, &stack, keys)?;
     builds
         .retain(|build| stack.services.iter().any(|service| selected.contains(&service.name) && service.image == build.image));
-    let (mut live, mut originals) = (None, BTreeSet::new());
+    let originals = original.map(|original| original.mount_copies(&mut stack, &selected));
+    let copies = preview.as_ref().zip(originals).map(|(preview, volumes)| preview.copies(&name, &volumes, &existing));
+    let mut live = None;
     if let Some(preview) = &preview {
-        if preview.with_data {
-            let all = data::Original::read(app, main).await?.mount_copies(&mut stack, &project.common_paths(), directory)?;
-            originals.extend(all.into_iter().filter(|(service, _)| selected.contains(service)).map(|(_, volume)| volume));
-        }
         let live = live.insert(LiveFiles::find(app, preview, &stack, directory).await?);
         shared.extend(preview.permit(production::shared(app, main, &stack, project, directory, dotenv, live).await?)?);
         if !preview.with_external {
@@ -187,9 +187,6 @@ async fn carry_out(app: &App, matches: &Matches, report: &mut UpReport) -> Resul
         let later = preview.end(app).await?;
         preview::add_labels(&mut stack, later);
         preview.confine(&mut stack);
-        if preview.with_data && !matches.on("dry-run") {
-            preview.copy_data(app, &name, originals, &existing).await?;
-        }
         end = Some(later);
     }
     context.kept = if keys.is_empty() {
@@ -199,7 +196,7 @@ async fn carry_out(app: &App, matches: &Matches, report: &mut UpReport) -> Resul
     };
     let is_built = builds.is_empty() || matches.on("no-build") || !matches.on("dry-run");
     let has_new_services = selected.iter().any(|name| before.spec(name).is_none());
-    let prepared = PreparedDeploy { stack, before, lookups, uploads, notes, outdated, is_built, context };
+    let prepared = PreparedDeploy { stack, before, lookups, uploads, copies, notes, outdated, is_built, context };
     if let Some(result) = deploy(app, matches, directory, prepared, report).await? {
         return Ok(result);
     }
@@ -332,6 +329,7 @@ struct PreparedDeploy {
     before: DeployedServices,
     lookups: Lookups,
     uploads: Uploads,
+    copies: Option<data::Copies>,
     /// Lines of the plan, by service.
     notes: BTreeMap<String, Vec<String>>,
     /// Images that a build would replace. Only known for `--dry-run`.
@@ -349,7 +347,7 @@ async fn deploy(
     prepared: PreparedDeploy,
     report: &mut UpReport,
 ) -> Result<Option<u8>, Failure> {
-    let PreparedDeploy { stack, before, lookups, uploads, notes, outdated, is_built, mut context } = prepared;
+    let PreparedDeploy { stack, before, lookups, uploads, copies, notes, outdated, is_built, mut context } = prepared;
     let is_selected = |name: &String| stack.services.iter().any(|one| one.name == *name);
     let mut questions: BTreeSet<String> =
         context.questions.drain(..).filter(|(name, _)| is_selected(name)).map(|(_, text)| text).collect();
@@ -377,6 +375,9 @@ async fn deploy(
     }
     ask(matches, &risks)?;
     let known_losses = if change.is_empty() { None } else { losses::read(app).await };
+    if let Some(copies) = copies {
+        copies.create(app, &stack.name).await?;
+    }
     uploads.send(app, &stack).await?;
     // An unchanged stack is only a success if it runs.
     if !change.is_empty() || !stack.services.iter().all(|service| before.is_settled(&service.name)) {

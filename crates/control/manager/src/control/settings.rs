@@ -22,8 +22,9 @@ fn confinement(spec: &ServiceSpec) -> Result<(), ControlError> {
     let is_harmless = |access: &HostAccess| access.is_bind_of("/dev/null") || access.kind == AccessKind::VolumeDriver;
     match host_access::of_task(&spec.task).iter().find(|access| !is_harmless(access)) {
         Some(access) => Err(invalid(format!(
-            "service {}: a preview must not use {access}: replace it in compose.preview.yaml, or use --with-external",
-            spec.name
+            "service {}: a preview must not use {access}: replace it in compose.preview.yaml{}",
+            spec.name,
+            if spec.labels.contains_key(host_access::DATA_LABEL) { "" } else { ", or use --with-external" }
         ))),
         None => Ok(()),
     }

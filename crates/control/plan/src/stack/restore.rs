@@ -85,6 +85,11 @@ pub(super) fn plan(store: &Store, stack: &str, goal: &RestoreGoal, plan: &mut St
     let deploy = goal.selection.until.filter(|until| until.is_exact() && *until < Time::LATEST);
     let earlier = chosen.iter().flat_map(|restore| &restore.backups).filter(|backup| Some(backup.time) < deploy);
     effects.extend(earlier.map(|backup| (backup.volume.clone(), RestoreEffect::LacksHistory)));
+    let own_files = |backup: &StoredBackup| {
+        let holder = store.node(history_obstacle(store, &backup.volume).and(store.volume(&backup.volume))?.holder)?;
+        Some((backup.volume.clone(), RestoreEffect::OwnFiles(holder.directory(&backup.volume)?.path.clone())))
+    };
+    effects.extend(chosen.iter().flat_map(|restore| &restore.backups).filter_map(own_files));
     effects.extend(effects_of_times(store, stack, &goal.history, &chosen));
     effects.extend(chosen.iter().flat_map(|restore| effects_on_users(store, stack, &own, restore)));
     plan.questions.splice(0..0, effects.into_iter().map(|(name, effect)| (name, Question::Restore(effect))));

@@ -56,9 +56,14 @@ impl Download {
             // The services of this host go on writing, and a copy can wait.
             self.require_space(&tree, RESERVE.max(tree.space() / 4))?;
             let built = self.build(name, moment, (tree, None), &volumes.received(id, copy));
-            if order.is_proof && built.as_ref().is_err_and(skep_backup::is_damage) {
-                // This marks the damaged packs, so that the next backup does not use them. The first error matters more.
-                let _ = moment.repository.check(&self.counters);
+            // This marks the damaged packs, so that the next backup does not use them. A proof has no earlier backup to choose.
+            if order.is_proof
+                && built.as_ref().is_err_and(skep_backup::is_damage)
+                && let Ok((checked, _)) = moment.repository.check(&self.counters)
+                && let Some(own) = checked.iter().rfind(|one| one.backup.time == moment.backup.time && !one.losses.is_empty())
+            {
+                let text = format!("the backup of {name} is damaged: {}", own.losses.describe(super::NAMED));
+                return Err(io::Error::new(ErrorKind::InvalidData, text));
             }
             built.map(|()| moment.stored(name))
         };

@@ -2,10 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use serde_json::{Value, json};
-use skep_compose::Stack;
+use skep_compose::{Project, Stack};
 use skep_own_api::backups::BackupBody;
+use skep_own_api::data::{DataReport, Verdict, VolumeData};
 use skep_own_api::volumes::SwarmVolume;
 use skep_types::volume::anonymous_name;
 
@@ -14,11 +16,7 @@ use super::{address, preview, text};
 use crate::app::{App, Failure};
 use crate::commands::stack::plan::NAMESPACE;
 use crate::commands::volume::backup::{local_time, through_managers};
-use crate::output::human::unsigned_size;
-use crate::output::print;
-
-/// Label of the services of a preview with data.
-pub(super) const LABEL: &str = "com.skep.up.data";
+use crate::output::{print, warn};
 
 /// Returns the name of a copy. No preview without data has such a volume, so it never gets the files by accident.
 fn copy_of(preview: &str, volume: &str) -> String {
@@ -35,113 +33,131 @@ pub(super) fn copied(preview: &str, services: &[Value]) -> BTreeSet<String> {
 pub(super) struct Original<'a> {
     name: &'a str,
     services: Vec<Value>,
-    /// Its volumes that have backups.
-    saved: BTreeSet<String>,
+    /// Its volumes, each with whether it has backups.
+    volumes: BTreeMap<String, bool>,
+    /// The names that the files give them, by their keys.
+    names: BTreeMap<String, String>,
+    /// The paths that the files of both stacks name.
+    paths: BTreeSet<PathBuf>,
 }
 
 impl<'a> Original<'a> {
-    pub(super) async fn read(app: &App, name: &'a str) -> Result<Self, Failure> {
+    /// `project` must not be that of the preview yet.
+    pub(super) async fn read(app: &App, name: &'a str, project: &Project) -> Result<Self, Failure> {
         let services = address::services(app.client().await?, name).await?;
-        let volumes: Vec<SwarmVolume> = app.unversioned().get_as("/skep/v1/swarm-volumes").await?;
+        let all: Vec<SwarmVolume> = app.unversioned().get_as("/skep/v1/swarm-volumes").await?;
         let is_own =
             |volume: &SwarmVolume| services.iter().any(|one| volume.services.iter().any(|name| one["Spec"]["Name"] == **name));
-        let saved =
-            volumes.into_iter().filter(|volume| volume.backup.is_some() && is_own(volume)).map(|volume| volume.name).collect();
-        Ok(Self { name, services, saved })
-    }
-
-    /// Returns the mounts of a service's volumes, with the names that these have in its first task.
-    fn mounts(&self, name: &str) -> Vec<Value> {
-        let Some(service) = self.services.iter().find(|service| service["Spec"]["Name"] == name) else { return Vec::new() };
-        let mut own = Vec::from_iter(mounts(&service["Spec"]).filter(|mount| mount["Type"] == "volume").cloned());
-        for mount in &mut own {
-            mount["Source"] = json!(skep_explain::slot_volume(text(&mount["Source"]), text(&service["ID"]), name, 1));
+        let volumes: BTreeMap<_, _> =
+            all.into_iter().filter(is_own).map(|volume| (volume.name, volume.backup.is_some())).collect();
+        if !volumes.values().any(|is_saved| *is_saved) {
+            return Err(Failure::new(format!("copy the data of {name}: none of its volumes has a backup: see skep protect")));
         }
-        own.retain(|mount| self.saved.contains(text(&mount["Source"])));
-        own
+        Ok(Self { name, services, volumes, names: project.volume_names(name), paths: project.common_paths() })
     }
 
-    /// Gives the services of a preview the copies, and returns the originals for each service. `paths` are the directories that both stacks name.
-    pub(super) fn mount_copies(
-        &self,
-        stack: &mut Stack,
-        paths: &BTreeSet<PathBuf>,
-        project: &Path,
-    ) -> Result<BTreeSet<(String, String)>, Failure> {
-        let (mut originals, preview) = (BTreeSet::new(), stack.name.clone());
+    /// Gives the services of a preview the copies. Returns the originals that the `selected` ones need.
+    pub(super) fn mount_copies(&self, stack: &mut Stack, selected: &BTreeSet<String>) -> BTreeSet<String> {
+        let (mut originals, mut empty, preview) = (BTreeSet::new(), BTreeSet::new(), stack.name.clone());
         for service in &mut stack.services {
             let name = skep_compose::swarm_name(self.name, &service.key);
-            let (theirs, mut own) = (self.mounts(&name), Vec::from_iter(mounts(&service.body).cloned()));
+            let running = self.services.iter().find(|service| service["Spec"]["Name"] == *name).unwrap_or(&Value::Null);
+            let theirs = Vec::from_iter(mounts(&running["Spec"]).filter(|mount| mount["Type"] == "volume"));
+            let mut own = Vec::from_iter(mounts(&service.body).cloned());
             // The volumes that an image declares are not in the files.
-            let is_declared = |mount: &&Value| {
+            let is_declared = |mount: &&&Value| {
                 let declared = anonymous_name(&name, text(&mount["Target"]), true);
                 text(&mount["Source"]).starts_with(&declared) && own.iter().all(|own| own["Target"] != mount["Target"])
             };
-            let declared = Vec::from_iter(
-                theirs.iter().filter(is_declared).map(|mount| json!({"Type": "volume", "Target": mount["Target"]})),
-            );
+            let declared = Vec::from_iter(theirs.iter().filter(is_declared).map(|mount| json!({"Target": mount["Target"]})));
             own.extend(declared);
             for mount in &mut own {
-                let Some((volume, subpath)) =
-                    self.original(mount, &theirs, &preview, |path| paths.contains(path) && !project.starts_with(path))
-                else {
-                    continue;
-                };
-                let options = json!({"Labels": {(NAMESPACE): preview}, "NoCopy": true, "Subpath": subpath});
-                let (source, is_read_only) = (copy_of(&preview, &volume), mount["ReadOnly"] == true);
-                *mount = json!({"Type": "volume", "Source": source, "Target": mount["Target"], "ReadOnly": is_read_only, "VolumeOptions": options});
-                originals.insert((service.name.clone(), volume));
+                let Some((volume, subpath)) = self.original(mount, &theirs, &preview) else { continue };
+                let volume = skep_explain::slot_volume(volume, text(&running["ID"]), &name, 1);
+                let Some(is_saved) = self.volumes.get(&volume) else { continue };
+                if *is_saved {
+                    let options = json!({"Labels": {(NAMESPACE): preview}, "NoCopy": true, "Subpath": subpath});
+                    let (source, is_read_only) = (copy_of(&preview, &volume), mount["ReadOnly"] == true);
+                    *mount = json!({"Type": "volume", "Source": source, "Target": mount["Target"], "ReadOnly": is_read_only, "VolumeOptions": options});
+                }
+                if *is_saved { &mut originals } else { &mut empty }.extend(selected.contains(&service.name).then_some(volume));
             }
+            own.retain(|mount| mount["Type"].is_string());
             if !own.is_empty() {
                 service.body["TaskTemplate"]["ContainerSpec"]["Mounts"] = Value::Array(own);
             }
         }
-        if originals.is_empty() {
-            let name = self.name;
-            return Err(Failure::new(format!(
-                "copy the data of {name}: none of the volumes in these files has a backup: see skep why {name}"
-            )));
-        }
-        Ok(originals)
+        empty.iter().for_each(|volume| warn(&format!("WARNING: {volume} has no backup, so {preview} does not get its files")));
+        originals
     }
 
     /// Returns the volume and the path in it that a mount of a preview stands for. A volume with a new key stays empty, also at an old place.
-    fn original(
-        &self,
-        mount: &Value,
-        theirs: &[Value],
-        preview: &str,
-        is_data: impl Fn(&Path) -> bool,
-    ) -> Option<(String, String)> {
+    fn original<'b>(&'b self, mount: &Value, theirs: &[&'b Value], preview: &str) -> Option<(&'b str, String)> {
         let subpath = |mount: &Value| text(&mount["VolumeOptions"]["Subpath"]).to_owned();
         let source = text(&mount["Source"]);
-        let same_key = source.strip_prefix(preview).map(|key| format!("{}{key}", self.name));
-        if let Some(volume) = same_key.filter(|name| mount["Type"] == "volume" && self.saved.contains(name)) {
-            return Some((volume, subpath(mount)));
+        if mount["Type"] == "volume" {
+            return Some((self.names.get(source.strip_prefix(preview)?.strip_prefix('_')?)?, subpath(mount)));
         }
         let other = theirs.iter().find(|other| other["Target"] == mount["Target"])?;
-        let has_no_key =
-            source.is_empty() || source.contains("{{") || !text(&other["Source"]).starts_with(&format!("{}_", self.name));
-        let is_same =
-            if mount["Type"] == "bind" { is_data(Path::new(source)) } else { mount["Type"] == "volume" && has_no_key };
-        is_same.then(|| (text(&other["Source"]).to_owned(), subpath(other)))
+        let is_same = mount["Type"].is_null() || mount["Type"] == "bind" && self.paths.contains(Path::new(source));
+        is_same.then(|| (text(&other["Source"]), subpath(other)))
     }
 }
 
-/// Creates the copies of volumes with their files at a time, in seconds since 1970. What an ended preview has left is removed first.
-pub(super) async fn copy(app: &App, stack: &str, volumes: BTreeSet<String>, until: u64, is_new: bool) -> Result<(), Failure> {
-    if is_new {
-        preview::remove_volumes(app, stack).await?;
+/// The copies that a deploy must create first.
+pub(super) struct Copies {
+    pub(super) volumes: BTreeSet<String>,
+    /// The time of their files in seconds since 1970, unless they are the present ones.
+    pub(super) at: Option<u64>,
+    /// The preview has no services yet.
+    pub(super) is_new: bool,
+}
+
+impl Copies {
+    /// Returns a time at which the target has the present files. Volumes on several nodes are copied one after the other.
+    async fn present(&self, app: &App) -> Result<u64, Failure> {
+        let data: DataReport = app.unversioned().get_as("/skep/v1/swarm/data").await?;
+        let lacks_history = |volume: &&VolumeData| volume.backup.as_ref().is_some_and(|backup| backup.history_since.is_none());
+        let volumes = data.volumes.iter().filter(|volume| self.volumes.contains(&volume.name)).filter(lacks_history);
+        back_up(app, volumes).await?;
+        let now = Duration::from_nanos(u64::try_from(preview::now(app).await?).unwrap_or(0));
+        tokio::time::sleep(Duration::from_secs(now.as_secs() + 1).saturating_sub(now)).await;
+        Ok(now.as_secs() + 1)
     }
-    let mut open = BTreeMap::from_iter(volumes.into_iter().map(|name| (name.clone(), copy_of(stack, &name))));
-    while let Some(first) = open.keys().next().cloned() {
-        let body = BackupBody { copies: open.clone(), preview: stack.to_owned(), until: Some(until), ..BackupBody::default() };
-        let done = through_managers(app, &first, "copy", &body).await?;
-        for backup in &done.backups {
-            let (time, size) = (local_time(&backup.time), unsigned_size(backup.size.unwrap_or(0)));
-            print(&format!("{stack} has the files of {} from {time} ({size}), on {}\n", backup.volume, done.hostname))?;
+
+    /// Creates them. What an ended preview has left is removed first.
+    pub(super) async fn create(&self, app: &App, stack: &str) -> Result<(), Failure> {
+        if self.is_new {
+            preview::remove_volumes(app, stack).await?;
         }
-        open.retain(|name, _| *name != first && done.backups.iter().all(|backup| backup.volume != *name));
+        let until = if self.at.is_some() || self.volumes.is_empty() { self.at } else { Some(self.present(app).await?) };
+        let mut open = BTreeMap::from_iter(self.volumes.iter().map(|name| (name.clone(), copy_of(stack, name))));
+        while let Some(first) = open.keys().next().cloned() {
+            let body = BackupBody { copies: open.clone(), preview: stack.to_owned(), until, ..BackupBody::default() };
+            let done = through_managers(app, &first, "copy", &body).await?;
+            for backup in &done.backups {
+                print(&format!(
+                    "{stack} has the files of {} from {}, on {}\n",
+                    backup.volume,
+                    local_time(&backup.time),
+                    done.hostname
+                ))?;
+            }
+            open.retain(|name, _| *name != first && done.backups.iter().all(|backup| backup.volume != *name));
+        }
+        Ok(())
+    }
+}
+
+/// Makes the scheduled backups of some volumes now, as far as their nodes are there. One may cover several.
+pub(super) async fn back_up(app: &App, volumes: impl Iterator<Item = &VolumeData>) -> Result<(), Failure> {
+    let mut done = BTreeSet::new();
+    for VolumeData { name, verdict, backup, .. } in volumes {
+        let can = *verdict != Verdict::Lost && backup.as_ref().is_some_and(|backup| backup.is_scheduled && !backup.is_dump);
+        if can && !done.contains(name) {
+            let made = through_managers(app, name, "make", &BackupBody::default()).await?.backups;
+            done.extend(made.into_iter().map(|backup| backup.volume));
+        }
     }
     Ok(())
 }

@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::io::IsTerminal;
 
 use serde_json::{Value, json};
-use skep_own_api::backups::BackupBody;
-use skep_own_api::data::{DataReport, Verdict, VolumeData};
+use skep_own_api::data::DataReport;
 use skep_own_api::plan::{ObjectChange, PlanView, StackBody};
 use skep_own_api::volumes::SwarmVolume;
 use skep_units::date::parse;
@@ -16,7 +15,6 @@ use crate::app::{App, Failure};
 use crate::commands::stack::managed::ManagedDeploy;
 use crate::commands::stack::remove::wait_until_stopped;
 use crate::commands::stack::stop;
-use crate::commands::volume::backup::through_managers;
 use crate::grammar::{Arity, Command, Matches};
 use crate::output::{print, warn};
 
@@ -101,22 +99,12 @@ async fn complete_backups(app: &App, services: &[Value]) -> Result<(), Failure> 
     let volumes: Vec<SwarmVolume> = app.unversioned().get_as("/skep/v1/swarm-volumes").await?;
     let is_newer = |volume: &SwarmVolume| volume.backup.as_ref().is_some_and(|backup| parse(backup) < parse(&volume.since));
     let open = volumes.into_iter().filter(|volume| is_newer(volume) && volume.services.iter().any(is_own));
-    let mut open = BTreeSet::from_iter(open.map(|volume| volume.name));
+    let open = BTreeSet::from_iter(open.map(|volume| volume.name));
     if open.is_empty() {
         return Ok(());
     }
     let data: DataReport = app.unversioned().get_as("/skep/v1/swarm/data").await?;
-    let can = |volume: &&VolumeData| {
-        !matches!(volume.verdict, Verdict::Failed | Verdict::Lost)
-            && volume.backup.as_ref().is_some_and(|backup| backup.is_scheduled && !backup.is_dump)
-    };
-    for VolumeData { name, .. } in data.volumes.iter().filter(can) {
-        if open.contains(name) {
-            let made = through_managers(app, name, "make", &BackupBody::default()).await?.backups;
-            open.retain(|other| made.iter().all(|backup| backup.volume != *other));
-        }
-    }
-    Ok(())
+    super::data::back_up(app, data.volumes.iter().filter(|volume| open.contains(&volume.name))).await
 }
 
 /// Rejects options that would have no effect together with `--down`.

@@ -8,9 +8,9 @@ use std::time::Duration;
 use futures_util::stream::{StreamExt, iter};
 use serde_json::{Value, json};
 use skep_compose::{PREVIEW_FILE, Project, ServiceBuild, Stack};
-use skep_options::USERNS;
+use skep_options::{SCHEDULE_PAUSE, TRIGGERS, USERNS};
 use skep_own_api::volumes::{NodeVolume, RemainingVolumes};
-use skep_types::host_access::{CONFINED_LABEL, ISOLATED_LABEL};
+use skep_types::host_access::{CONFINED_LABEL, DATA_LABEL, ISOLATED_LABEL};
 use skep_types::stack_key::is_preview;
 use skep_types::volume::PREVIEW_LABEL;
 use skep_units::date::{Moment, parse, span, split};
@@ -63,7 +63,7 @@ fn lifetime(text: &str) -> Result<Duration, Failure> {
 }
 
 /// Returns the time of a manager.
-async fn now(app: &App) -> Result<Moment, Failure> {
+pub(super) async fn now(app: &App) -> Result<Moment, Failure> {
     let info = app.client().await?.call("GET", "/info", None).await?;
     parse(text(&info["SystemTime"])).ok_or_else(|| Failure::new("the manager does not report its time"))
 }
@@ -110,7 +110,7 @@ impl PreviewRequest {
 
     /// Fails if the options do not fit the services that the preview has. Only some of them might get or lose their isolation.
     pub(super) fn check_data(&self, stack: &str, services: &[Value]) -> Result<(), Failure> {
-        let has_data = services.iter().any(|service| service["Spec"]["Labels"][data::LABEL].is_string());
+        let has_data = services.iter().any(|service| service["Spec"]["Labels"][DATA_LABEL].is_string());
         let cause = match (has_data, self.with_data) {
             (true, false) => "has data: add --with-data, or",
             (false, true) if !services.is_empty() => "has no data: choose another name, or",
@@ -120,23 +120,9 @@ impl PreviewRequest {
         Err(Failure::new(format!("the preview {stack} {cause} first remove it with skep preview rm {stack}")))
     }
 
-    /// Creates the copies that the `services` of the preview do not have yet.
-    pub(super) async fn copy_data(
-        &self,
-        app: &App,
-        stack: &str,
-        mut volumes: BTreeSet<String>,
-        services: &[Value],
-    ) -> Result<(), Failure> {
-        let known = data::copied(stack, services);
-        volumes.retain(|name| !known.contains(name));
-        // Volumes on several nodes are copied one after the other, and must be of one time.
-        let now = Duration::from_nanos(u64::try_from(now(app).await?).unwrap_or(0));
-        let until = self.at.unwrap_or(now.as_secs() + 1);
-        if self.at.is_none() && !volumes.is_empty() {
-            tokio::time::sleep(Duration::from_secs(until).saturating_sub(now)).await;
-        }
-        data::copy(app, stack, volumes, until, services.is_empty()).await
+    /// Returns the copies of volumes that the `services` of the preview do not have yet.
+    pub(super) fn copies(&self, stack: &str, volumes: &BTreeSet<String>, services: &[Value]) -> data::Copies {
+        data::Copies { volumes: volumes - &data::copied(stack, services), at: self.at, is_new: services.is_empty() }
     }
 
     /// Returns the name of the preview's stack.
@@ -166,10 +152,13 @@ impl PreviewRequest {
                 service.body["Labels"][CONFINED_LABEL] = json!("true");
             }
             if self.with_data {
-                service.body["Labels"][data::LABEL] = json!("true");
+                service.body["Labels"][DATA_LABEL] = json!("true");
             }
             if self.with_data && !self.with_external {
                 service.body["TaskTemplate"]["ContainerSpec"]["Labels"][ISOLATED_LABEL] = json!("true");
+                if TRIGGERS.iter().any(|label| service.body["Labels"][label].is_string()) {
+                    service.body["Labels"][SCHEDULE_PAUSE] = json!("true");
+                }
             }
         }
     }

@@ -65,9 +65,7 @@ fn preview_has_the_data_of_any_second_and_no_way_out() {
     assert_eq!(["shop-try_web", "shop-try_db", "shop_web"].map(is_reached_by), [false, false, true]);
     let production = format!("timeout 2 wget -qO- {}:8080/photo", shop.bed.address("manager"));
     assert_ne!(shop.inside("shop-try_web", &production).code, 0);
-    let next_run = || shop.skep("service inspect -f {{.Schedule.NextRun}} shop-try_mail").ok();
-    let planned = next_run();
-    wait("the time of the job", || that(next_run() != planned, "not yet"));
+    assert!(shop.skep("why shop-try_mail").out.contains("paused"));
     assert_eq!(shop.skep("service ps -q shop-try_mail").ok(), "");
 
     let _ = (shop.inside("shop-try_db", "printf x > /d/orders").ok(), shop.inside("shop-try_web", "printf y > /u/photo").ok());
@@ -79,6 +77,33 @@ fn preview_has_the_data_of_any_second_and_no_way_out() {
     shop.skep(&at).fails("has its data already");
     let _ = (shop.skep("preview rm shop-try").ok(), shop.skep(&at).ok());
     assert_eq!(files(), "1cat");
+}
+
+#[test]
+fn preview_has_the_present_files_of_each_kind_of_volume() {
+    needs!();
+    let shop = Project::on(1);
+    ["code", "sub/file"].iter().for_each(|name| shop.write(name, "old"));
+    shop.write("../image/Dockerfile", "FROM busybox:1.28\nVOLUME /declared");
+    let _ = (shop.skep("build -q -t db:1 ../image").ok(), shop.protect());
+    let file = "services:
+  app: {<<: *idle, volumes: ['.:/app', './sub:/sub', 'cache:/cache']}
+  db: {<<: *idle, image: 'db:1', volumes: ['slot:/slot', '/anonymous']}
+volumes: {slot: {name: 'shop_slot-{{.Task.Slot}}'}, cache: {labels: {skep.backup: 'off'}}}";
+    let _ = shop.up(file, "").ok();
+    wait("the backups", || {
+        let why = shop.skep("why shop").out;
+        that(why.matches("the last one is from").count() >= 4 && !why.contains("being made"), why)
+    });
+    let paths = [("app", "/app/code /sub/file"), ("db", "/slot/a /anonymous/a /declared/a")];
+    for (service, paths) in paths {
+        let _ = shop.inside(&format!("shop_{service}"), &format!("printf new | tee {paths}")).ok();
+    }
+    let deployed = shop.skep("up --preview try --with-data");
+    assert!(deployed.code == 0 && deployed.err.contains("shop_cache has no backup"), "{deployed:?}");
+    let found = paths.map(|(service, paths)| shop.inside(&format!("shop-try_{service}"), &format!("cat {paths}")).ok());
+    assert_eq!(found, ["newnew", "newnewnew"]);
+    shop.skep("stack restore shop").fails("which has no history. All changes since its backup are put aside");
 }
 
 #[test]
