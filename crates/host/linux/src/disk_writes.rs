@@ -227,9 +227,9 @@ mod tests {
 
     use super::*;
 
-    /// Returns the number of bytes that this thread has read.
+    /// Returns the number of bytes that this process has read. A pass uses several threads.
     fn read_bytes() -> u64 {
-        let text = std::fs::read_to_string("/proc/thread-self/io").expect("counters");
+        let text = std::fs::read_to_string("/proc/self/io").expect("counters");
         text.lines().find_map(|line| line.strip_prefix("rchar: ")?.parse().ok()).expect("a number")
     }
 

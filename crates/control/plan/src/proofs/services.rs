@@ -219,7 +219,7 @@ impl Trial {
             own.iter().find_map(|copied| Some((copied, failure(copied).filter(|_error| has_begun(copied))?)))
         {
             return ProofOutcome::Failed(format!(
-                "{} does not start from the backup, without the Internet: {error}",
+                "{} does not start from the backup (if it needs the Internet, set {PROOF}=off): {error}",
                 copied.of
             ));
         }

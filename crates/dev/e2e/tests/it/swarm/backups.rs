@@ -125,8 +125,10 @@ fn backups_survive_an_empty_volume_and_a_damaged_pack() {
     std::fs::write(&pack, bytes).expect("written");
 
     // A volume keeps its files, and a directory gets the intact ones.
+    // At its old path, the file would supply the lost block itself.
+    let _ = shell("mv /data/large /data/moved");
     skep(&format!("volume restore pg --from {place}")).fails("1 file is lost: large. No volume was changed");
-    assert_eq!(shell("md5sum /data/large"), sum);
+    assert_eq!(shell("mv /data/moved /data/large && md5sum /data/large"), sum);
     skep(&format!("volume restore pg --to {} --from {place}", files.display())).fails("1 file is lost: large");
     assert_eq!(std::fs::read_to_string(files.join("small")).expect("restored"), "rows\n");
     assert!(!files.join("large").exists());

@@ -172,7 +172,8 @@ fn each_label_has_a_decision() {
     let after = [("skep.schedule.after", json!({"skep.schedule.after": "blog_web"}))];
     let harmless = "skep.backup skep.backup.dump skep.backup.lock skep.backup.zone skep.drain skep.expires skep.host.allow \
         skep.host.auth.headers skep.host.log skep.host.plain skep.host.port skep.host.protocol skep.host.redirect skep.host.sticky \
-        skep.host.strip skep.host.timeout skep.mesh.prefer skep.rebalance skep.restart.backoff skep.scale.accepts skep.scale.connections \
+        skep.host.strip skep.host.timeout skep.mesh.prefer skep.proof skep.rebalance skep.restart.backoff \
+        skep.scale.accepts skep.scale.connections \
         skep.scale.cpu skep.scale.each skep.scale.hold skep.scale.idle skep.scale.max skep.scale.memory skep.scale.min skep.scale.mode \
         skep.schedule skep.schedule.late skep.schedule.overlap skep.schedule.pause skep.schedule.spread skep.schedule.timeout \
         skep.schedule.zone skep.stop.last skep.update.deadline skep.volume.before skep.volume.copies skep.volume.freeze \
