@@ -52,13 +52,14 @@ fn standbys<'a>(store: &'a Store, service: &Service) -> impl Iterator<Item = &'a
 /// Returns the restart that gives the volumes of a service their journal.
 #[must_use]
 pub fn awaited_restart(store: &Store, service: &Service) -> Option<JournalRestart> {
-    if standbys(store, service).next().is_none() {
-        let waits = |name: &String| crate::backups::history_obstacle(store, name) == Some(PeriodicCause::AwaitsRestart);
-        let names = store.all_volume_names(service).into_iter().filter(|_name| !service.spec.mode.is_job());
-        return names.filter(waits).map(|name| restart_for(store, &name)).max();
-    }
+    // The report about the history may arrive before the first one of a new standby.
+    let has_report = standbys(store, service).any(|standby| standby.step != skep_types::standby::StandbyStep::Outdated);
+    let waits = |name: &String| crate::backups::history_obstacle(store, name) == Some(PeriodicCause::AwaitsRestart);
+    let mut names = if has_report || service.spec.mode.is_job() { Default::default() } else { store.all_volume_names(service) };
+    names.retain(waits);
     let all = standbys(store, service).flat_map(|standby| &standby.periodic);
-    all.filter(|(_, cause)| **cause == PeriodicCause::AwaitsRestart).map(|(volume, _)| restart_for(store, volume)).max()
+    names.extend(all.filter(|(_, cause)| **cause == PeriodicCause::AwaitsRestart).map(|(volume, _)| volume.clone()));
+    names.iter().map(|volume| restart_for(store, volume)).max()
 }
 
 /// True if a task of a service is about to continue on its standby.

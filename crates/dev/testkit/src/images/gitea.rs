@@ -76,7 +76,6 @@ pub fn postgres_of_conda(bin: &Path) -> Option<ImageBuilder> {
     for directory in ["extension", "timezonesets", "tsearch_data"] {
         super::wordpress::files(&home.join("share").join(directory), &|_| true, &mut files);
     }
-    // The folder may be below a home directory, which the user of the container could not enter.
     let place = |path: &Path| match path.strip_prefix(home) {
         Ok(library) if library.starts_with("bin/..") => Some(Path::new("/opt/lib").join(library.file_name()?)),
         own => Some(own.map_or_else(|_| path.to_owned(), |own| Path::new("/opt").join(own))),
@@ -84,7 +83,9 @@ pub fn postgres_of_conda(bin: &Path) -> Option<ImageBuilder> {
     let places: BTreeMap<PathBuf, &PathBuf> = files.iter().filter_map(|path| Some((place(path)?, path))).collect();
     let image = places.iter().fold(busybox()?, |image, (at, path)| image.file(&at.to_string_lossy(), bytes(path), 0o755));
     let image = image.env("PGDATA", data).env("PATH", "/bin:/sbin:/usr/bin:/usr/sbin:/opt/bin").expose("5432/tcp");
-    Some(starting(image, data, &POSTGRES_START.replace("@BIN@", "/opt/bin")))
+    // The programs look for their files in the original folder.
+    let image = starting(image.link(&home.to_string_lossy(), "/opt"), data, &POSTGRES_START.replace("@BIN@", "/opt/bin"));
+    Some(image.entrypoint(&["sh", "-c", "chmod a+x /root; exec /as-nobody $PGDATA"]).cmd(&[]))
 }
 
 /// Returns an image of this program on port 3000, with its data in `/data`. It is configured by `GITEA__database__…`. The user `keeper`
