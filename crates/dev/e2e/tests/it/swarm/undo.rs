@@ -79,7 +79,8 @@ fn single_server_returns_to_any_second_and_back() {
     let _ = shop.sh("skep service update -q --force shop_db").ok();
     shop.0.stop_daemon("manager");
     shop.0.start_daemon("manager");
-    shop.0.await_running("manager", "shop_db", 1);
+    // The tables list the task as running before its node has a session again.
+    shop.await_text("skep service exec shop_db echo reached", "reached");
     let second = shop.change("echo 2 >> /rows/t; mv /uploads/2027 /uploads/2028");
     let mistake = shop.change("rm -r /uploads/2028; : > /rows/t");
     let all = || shop.inside("cat /rows/t; cd /uploads; find . -type f").replace('\n', " ");
