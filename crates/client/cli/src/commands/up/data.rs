@@ -29,6 +29,14 @@ pub(super) fn copied(preview: &str, services: &[Value]) -> BTreeSet<String> {
     all.filter_map(|mount| Some(text(&mount["Source"]).strip_prefix(&start)?.to_owned())).collect()
 }
 
+/// Returns the volumes that these services mount.
+pub(super) async fn volumes_of(app: &App, services: &[Value]) -> Result<Vec<SwarmVolume>, Failure> {
+    let is_listed = |name: &String| services.iter().any(|service| service["Spec"]["Name"] == **name);
+    let mut volumes: Vec<SwarmVolume> = app.unversioned().get_as("/skep/v1/swarm-volumes").await?;
+    volumes.retain(|volume| volume.services.iter().any(is_listed));
+    Ok(volumes)
+}
+
 /// The stack whose data a preview gets.
 pub(super) struct Original<'a> {
     name: &'a str,
@@ -42,14 +50,11 @@ pub(super) struct Original<'a> {
 }
 
 impl<'a> Original<'a> {
-    /// `project` must not be that of the preview yet.
+    /// Call this before `project` is rewritten for the preview.
     pub(super) async fn read(app: &App, name: &'a str, project: &Project) -> Result<Self, Failure> {
         let services = address::services(app.client().await?, name).await?;
-        let all: Vec<SwarmVolume> = app.unversioned().get_as("/skep/v1/swarm-volumes").await?;
-        let is_own =
-            |volume: &SwarmVolume| services.iter().any(|one| volume.services.iter().any(|name| one["Spec"]["Name"] == **name));
-        let volumes: BTreeMap<_, _> =
-            all.into_iter().filter(is_own).map(|volume| (volume.name, volume.backup.is_some())).collect();
+        let own = volumes_of(app, &services).await?.into_iter();
+        let volumes: BTreeMap<_, _> = own.map(|volume| (volume.name, volume.backup.is_some())).collect();
         if !volumes.values().any(|is_saved| *is_saved) {
             return Err(Failure::new(format!("copy the data of {name}: none of its volumes has a backup: see skep protect")));
         }
@@ -91,7 +96,7 @@ impl<'a> Original<'a> {
         originals
     }
 
-    /// Returns the volume and the path in it that a mount of a preview stands for. A volume with a new key stays empty, also at an old place.
+    /// Returns the volume and the path in it that a mount of a preview stands for. A volume with a new key stays empty, even at the same mount path.
     fn original<'b>(&'b self, mount: &Value, theirs: &[&'b Value], preview: &str) -> Option<(&'b str, String)> {
         let subpath = |mount: &Value| text(&mount["VolumeOptions"]["Subpath"]).to_owned();
         let source = text(&mount["Source"]);
@@ -149,7 +154,7 @@ impl Copies {
     }
 }
 
-/// Makes the scheduled backups of some volumes now, as far as their nodes are there. One may cover several.
+/// Backs up these volumes now, skipping those whose node is down. One backup can cover several volumes.
 pub(super) async fn back_up(app: &App, volumes: impl Iterator<Item = &VolumeData>) -> Result<(), Failure> {
     let mut done = BTreeSet::new();
     for VolumeData { name, verdict, backup, .. } in volumes {

@@ -95,11 +95,9 @@ pub(super) async fn down(app: &App, matches: &Matches) -> Result<u8, Failure> {
 /// Backs up the volumes whose files a restore, move or failover has brought since their last backup. That has ended their history, and
 /// without services, nothing would begin the next one.
 async fn complete_backups(app: &App, services: &[Value]) -> Result<(), Failure> {
-    let is_own = |name: &String| services.iter().any(|service| service["Spec"]["Name"] == **name);
-    let volumes: Vec<SwarmVolume> = app.unversioned().get_as("/skep/v1/swarm-volumes").await?;
     let is_newer = |volume: &SwarmVolume| volume.backup.as_ref().is_some_and(|backup| parse(backup) < parse(&volume.since));
-    let open = volumes.into_iter().filter(|volume| is_newer(volume) && volume.services.iter().any(is_own));
-    let open = BTreeSet::from_iter(open.map(|volume| volume.name));
+    let volumes = super::data::volumes_of(app, services).await?;
+    let open = BTreeSet::from_iter(volumes.into_iter().filter(is_newer).map(|volume| volume.name));
     if open.is_empty() {
         return Ok(());
     }
