@@ -27,7 +27,7 @@ use crate::restore::Orders;
 use crate::shared::Shared;
 use crate::topics::Topic;
 
-/// Least and longest time between two looks for a due proof.
+/// Min and max interval between checks for a due proof.
 const INTERVAL: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(60));
 /// Time for the services to start. A large database replays its log first.
 const START: Duration = Duration::from_mins(30);
@@ -68,7 +68,7 @@ async fn prove(shared: &Shared, service: ServiceId) -> bool {
             results.entry(name).or_insert_with(|| ProofOutcome::Skipped(error.plain().to_owned()));
         }
     }
-    // A user who waits for the result finds nothing of the proof afterwards.
+    // Clean up before storing the result, so that `volume prove` returns only when nothing is left.
     let removed =
         remove(shared).await.inspect_err(|error| tracing::warn!(error = error.plain(), "backups: a proof was not removed"));
     for (volume, outcome) in &results {
@@ -174,7 +174,7 @@ async fn remove(shared: &Shared) -> Result<(), ControlError> {
     Ok(())
 }
 
-/// Answers a user's request for a proof or, with a mark, the question for its result.
+/// Requests a proof or, with a mark, polls for its result.
 pub(crate) async fn answer(shared: &Shared, volume: &str, mark: Option<BackupMark>) -> Result<ControlResponse, ControlError> {
     let store = shared.store();
     let none =

@@ -239,8 +239,8 @@ impl Repository {
         Ok(sealed.len() as u64)
     }
 
-    /// Deletes old backups, old history, and packs that no backup has needed for a week. Returns the others, unless it is not
-    /// due yet.
+    /// Deletes old backups, old history, and packs that no backup has needed for a week. Returns `None` if retention is
+    /// not due yet.
     ///
     /// # Errors
     /// Those of the storage, and `InvalidData` for a damaged backup. Nothing that another backup needs is deleted then.

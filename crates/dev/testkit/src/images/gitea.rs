@@ -83,7 +83,7 @@ pub fn postgres_of_conda(bin: &Path) -> Option<ImageBuilder> {
     let places: BTreeMap<PathBuf, &PathBuf> = files.iter().filter_map(|path| Some((place(path)?, path))).collect();
     let image = places.iter().fold(busybox()?, |image, (at, path)| image.file(&at.to_string_lossy(), bytes(path), 0o755));
     let image = image.env("PGDATA", data).env("PATH", "/bin:/sbin:/usr/bin:/usr/sbin:/opt/bin").expose("5432/tcp");
-    // The programs look for their files in the original folder.
+    // conda compiles its install prefix into the binaries. That path can be below /root, which the unprivileged user must traverse.
     let image = starting(image.link(&home.to_string_lossy(), "/opt"), data, &POSTGRES_START.replace("@BIN@", "/opt/bin"));
     Some(image.entrypoint(&["sh", "-c", "chmod a+x /root; exec /as-nobody $PGDATA"]).cmd(&[]))
 }
